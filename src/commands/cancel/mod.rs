@@ -1,4 +1,8 @@
 //! `peermon cancel`: ends the user's waiting and running jobs.
+//!
+//! A queued detached job is cancelled in its record. For any other job, the host that has its process is asked to stop
+//! it. If the host of a started detached job does not answer, a background process keeps trying. A job can start or be
+//! retried during all this, so each stays *pending* until it has a result.
 
 pub mod args;
 
@@ -147,8 +151,9 @@ impl Canceller<'_> {
         true
     }
 
-    /// Stops the queue first, so that its jobs do not replace the running ones. Writing thousands of records is slow, so
-    /// the queued jobs get theirs after the running jobs have stopped, unless the disk is full.
+    /// Stops the queue first with `announce`, so that its jobs do not replace the running ones. Writing thousands of
+    /// records is slow, so the queued jobs get theirs after the running jobs have stopped. If `announce` returns false,
+    /// as on a full disk, the records come first.
     fn cancel_selected_jobs(&mut self, mut snapshot: JobSnapshot) {
         let waiting_jobs = snapshot.stored.iter().filter(|job| job.progress == JobProgress::Waiting);
         let mut queued_jobs: Vec<&JobRecord> = waiting_jobs.map(|job| &job.record).collect();
@@ -193,7 +198,7 @@ impl Canceller<'_> {
         Ok(())
     }
 
-    /// Returns whether a job has started meanwhile. It is then pending.
+    /// Records the queued jobs as cancelled. Returns whether one has started meanwhile, and so is pending again.
     fn cancel_queued_jobs(&mut self, cancellation: Cancellation<'_>) -> bool {
         let mut replies = Vec::new();
         let mut has_any_started = false;
@@ -234,7 +239,7 @@ impl Canceller<'_> {
         has_replies
     }
 
-    /// `snapshot` is outdated if some of its waiting jobs may have started.
+    /// Cancels the pending jobs. With `is_outdated`, it takes a new snapshot, because waiting jobs may have started.
     fn cancel_pending_jobs(&mut self, snapshot: &JobSnapshot, is_outdated: bool) {
         if !self.pending_job_ids.is_empty() {
             let current = is_outdated.then(|| self.session.snapshot_for_jobs(&self.pending_job_ids));
@@ -256,7 +261,8 @@ impl Canceller<'_> {
                     self.pending_job_ids.remove(&id);
                     self.session.console.info(format_args!("job {id} has started meanwhile, and keeps running"));
                 }
-                // The coordinator ran before a reboot of this host, or runs on a clone that no name identifies.
+                // Ask the job's own hosts, because the process that coordinates them cannot be reached. It ran before a
+                // reboot of this host, or runs on another machine with the same host name.
                 Some(StoredJob { record, progress: JobProgress::Started(start) })
                     if start.hosts.len() > 1
                         && start.owner.is_running() == Some(false)
@@ -379,7 +385,8 @@ impl Canceller<'_> {
         }
     }
 
-    /// A job on several hosts has several answers. Jobs that fail for one reason share a message.
+    /// Counts the cancelled jobs and prints the failures, with one message per reason. A job on several hosts has
+    /// several replies. `deferred_ids` are the jobs that the background process will try again.
     fn report_outcomes(&mut self, replies: Vec<ActionReply>, deferred_ids: &BTreeSet<JobId>) {
         let mut failures: BTreeMap<(String, String, Exit), Vec<String>> = BTreeMap::new();
         let mut cancelled_jobs = BTreeSet::new();

@@ -9,7 +9,7 @@ use crate::model::reservation::{HoldReservationRequest, RequestId, WaitStatus};
 use crate::model::{Claim, NodeId, SeededRng};
 use crate::os::clock;
 
-/// The demo's daemons choose among these by a job's id.
+/// The demo's daemons take a job's user from this list, at the job's id modulo its length.
 pub(super) const USERS: [&str; 4] = ["ada", "bob", "carol", "dan"];
 const USER_ADA: u64 = 0;
 const USER_BOB: u64 = 1;

@@ -78,7 +78,7 @@ fn log_in(dir: &Path, arguments: &[OsString], console: &Console) -> io::Result<i
     }
 
     let mut shell = shell_command(dir, index, words);
-    // A caller that relays signals to its job blocks them in ssh. Any other login keeps the user's terminal.
+    // A blocked SIGINT shows that the caller relays signals itself, so leave its terminal. Any other login keeps it.
     if SigSet::thread_get_mask()?.contains(Signal::SIGINT) { run_in_new_session(shell) } else { Err(shell.exec()) }
 }
 

@@ -216,7 +216,8 @@ impl DemoMachine {
         (self.index == DRAINED_HOST_INDEX && age_seconds <= DRAIN_AGE_SECONDS).then_some(DRAIN_REASON)
     }
 
-    /// The process without a reservation uses about the same fraction of the GPUs as of the cores.
+    /// Whether the simulated process without a reservation uses this GPU. It takes about the same fraction of the GPUs
+    /// as of the cores, but leaves at most `FREE_GPUS_MAX` free.
     fn is_used_by_process(&self, gpu: u32) -> bool {
         let is_released = self.index == jobs::SPARE_GPU_HOST_INDEX && self.gpu_wait >= GPU_RELEASE_DELAY;
         if is_released || self.reserved_gpu_mask & (1 << gpu) != 0 {

@@ -1,7 +1,8 @@
 //! `peermon events --follow`.
 //!
-//! Events have ages but no ids, so the command polls the whole log and compares it with the previous reply. That also
-//! works with older daemons, and with events that backfill inserts into the middle of the log.
+//! Events have ages but no ids, so the command polls the whole log and compares it with the previous reply. An event is
+//! known if that reply had the same content at nearly the same time. This also works with older daemons, and when
+//! *backfill* (history fetched from peers) inserts events into the middle of the log.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -68,7 +69,8 @@ pub(super) fn run(
     }
 }
 
-/// An event that a peer has supplied is old news. Observed ones are printed before backfill reaches their time.
+/// Whether the event is in a backfilled period, and so is not news. An event that this daemon saw itself is printed
+/// before backfill reaches its time.
 fn is_fetched(event: &LabEvent, periods: &[BackfilledPeriod]) -> bool {
     periods.iter().any(|period| (period.until_seconds..=period.from_seconds).contains(&event.ago_seconds))
 }

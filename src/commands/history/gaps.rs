@@ -27,7 +27,7 @@ impl Group<'_> {
     }
 }
 
-/// Prints the notes. With `needs_start`, a history that starts within `period` gets a warning too.
+/// Prints the fetched periods and the gaps. With `needs_start`, it also warns if the history starts within `period`.
 pub(super) fn report(
     history: &HistoryReply,
     unobserved: Option<&[UnobservedPeriod]>,
@@ -67,7 +67,8 @@ pub(super) fn report(
     }
 }
 
-/// Joins the overlapping parts within `period`. Each has a name and the ages of its start and end.
+/// Joins the overlapping parts within `period`. Each has a name and the ages of its start and end, so the start is the
+/// larger number.
 fn group<'a>(parts: impl Iterator<Item = (&'a HostName, u64, u64)>, period: HistoryPeriod) -> Vec<Group<'a>> {
     let mut parts: Vec<_> = parts.collect();
     parts.sort_by_key(|(_, from, _)| std::cmp::Reverse(*from));

@@ -1,4 +1,4 @@
-//! `peermon hold`: the hidden entry point on the host where a job runs.
+//! `peermon hold`: the hidden command with which peermon starts its helper processes for jobs, locally or over ssh.
 
 pub mod args;
 

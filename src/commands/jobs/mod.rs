@@ -84,7 +84,8 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
         .collect();
 
     console.print(&format_rows(&session, &snapshot, &rows, args, shows_details))?;
-    // A list in a pipe may reach nobody, as with `watch` or cron.
+    // Record that the user has seen these results. A list in a pipe does not count, because it may go to `watch` or
+    // cron.
     if shows_details || console.is_terminal() && !args.json {
         for stored in jobs.iter().filter(|job| job.end().is_some()).filter_map(|job| job.stored.as_ref()) {
             session.store.mark_shown(&stored.record);
@@ -206,7 +207,7 @@ fn completion_words(session: &JobSession, kind: CompletionKind) -> Result<String
     };
     snapshot.stored.retain(|job| is_recent(&session.store, job));
 
-    // bash expands the words that it offers.
+    // Offer only plain names, because bash expands the words that it offers.
     let is_shell_safe = |name: &str| {
         name.starts_with(char::is_alphanumeric)
             && name.chars().all(|char| char.is_alphanumeric() || "-_.+".contains(char))

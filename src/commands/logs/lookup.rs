@@ -28,7 +28,8 @@ pub(super) fn select_by_ids(session: &JobSession, args: &LogsArgs) -> Option<Sel
     Some(selection)
 }
 
-/// Only the list says why a job waits, whether a lost job is back, and whether another boot of this host is a clone.
+/// Whether the record is enough. Only the daemon's list says why a job waits, whether a lost job is back, and whether
+/// another boot id means a reboot or another machine with this host name.
 fn is_record_conclusive(job: &StoredJob) -> bool {
     match &job.progress {
         JobProgress::Waiting => false,

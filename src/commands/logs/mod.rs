@@ -175,7 +175,8 @@ fn print_job(
     Ok(is_output_open)
 }
 
-/// A log in a pipe may reach nobody, as with `watch` or cron.
+/// Records that the user has seen the job's result. A log in a pipe does not count, because it may go to `watch` or
+/// cron.
 fn mark_shown(session: &JobSession, record: &JobRecord) {
     if session.console.is_terminal() {
         session.store.mark_shown(record);
@@ -201,7 +202,7 @@ impl JobLog<'_> {
 
         let path = &self.record.log;
         let has_local_file = nfs::metadata(path).is_ok_and(|file| file.is_file() && file.len() > 0);
-        // Under a name without the id, this host may have an unrelated file, as in /tmp.
+        // Read a local file only if its path has the job's id. Otherwise it may be an unrelated file, as in /tmp.
         if has_local_file && path.to_string_lossy().contains(&self.record.id.to_string()) {
             return self.print_local_file(watcher);
         }
@@ -227,7 +228,7 @@ impl JobLog<'_> {
     }
 
     fn print_local_file(&self, mut watcher: Option<&mut JobWatcher>) -> Result<bool, Failure> {
-        // The caller's next look at the record reports an error.
+        // An error ends the following, and is reported when the caller next reads the record.
         let is_job_running = || {
             watcher
                 .as_mut()

@@ -1,4 +1,7 @@
 //! Omits the states of a progress bar that a terminal would overwrite.
+//!
+//! States are separated by `\r`, and one stays visible only if it is wider than all later ones. For example,
+//! `\r10%\r20%\r30%` becomes `\r30%`.
 
 /// Returns the bytes that leave the same text on the screen. `bytes` may begin and end in the middle of a line.
 pub(super) fn omit_overwritten(bytes: &[u8]) -> Vec<u8> {

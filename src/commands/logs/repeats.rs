@@ -1,6 +1,7 @@
-//! Omits what earlier attempts with the same log have already printed.
+//! Omits the output that was already printed for earlier attempts of a retried job, which append to the same log path.
 //!
-//! On different hosts, one path may or may not be one file, so the contents decide.
+//! On different hosts, one path may or may not be one file, so the contents decide. If the first attempt's log was
+//! `AB`, a second log `ABC` prints `C`, but `AXC` is printed in full.
 
 use std::mem;
 

@@ -125,7 +125,7 @@ fn check_state(session: &JobSession, snapshot: &JobSnapshot, job: &Job, is_force
         return Err(Failure::new(Exit::Failed, format_args!("job {id} is {}", state.name()), hint));
     }
 
-    // A lost job without an end is only presumed lost, and one with a request to cancel it has been dismissed.
+    // The loss is unconfirmed if no end is recorded, or if `cancel --force` recorded it, which leaves a cancel request.
     let is_unconfirmed = job.end().is_none() || session.store.cancel_request(id).is_some();
     let is_unavailable = |name: &str| snapshot.host(name).is_none_or(|host| !host.state.is_available());
     let has_unavailable_rank =

@@ -32,10 +32,10 @@ impl Overrides {
         Ok(Self { options, variables: variables.collect::<Result<_, Failure>>()? })
     }
 
-    /// Edits a command line from which the job's command has been removed.
+    /// Replaces options in a command line from which the job's command has been removed. `--env` only adds.
     pub fn apply(&self, arguments: &mut Vec<OsString>) {
         let mut words = arguments.split_off(FIRST_OPTION_INDEX.min(arguments.len())).into_iter();
-        // First, because a final `--wait` would take what follows.
+        // The new options go first, because a final `--wait` would take what follows as its value.
         arguments.extend(self.options.iter().flat_map(|(name, value)| [(*name).into(), value.into()]));
         while let Some(word) = words.next() {
             let text = word.to_string_lossy();

@@ -31,7 +31,7 @@ fn has_unreported_input(source: &Path, id: JobId, store: &JobStore) -> io::Resul
     let mut input = File::from(io::stdin().as_fd().try_clone_to_owned()?);
     let metadata = input.metadata()?;
     if metadata.is_file() {
-        // A loop has already read its first line.
+        // Report only an unread file. A `while read` loop would have consumed the first line.
         return Ok(metadata.len() > 0 && input.stream_position()? == 0);
     }
     if metadata.file_type().is_char_device() {

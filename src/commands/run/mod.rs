@@ -1,4 +1,7 @@
 //! `peermon run`: runs a command on the best host, as `srun` does.
+//!
+//! `prepare` turns the arguments into a plan, which `jobs::caller` runs. With `--detach`, the command line is queued
+//! instead, and `launch_detached` parses it again in another process when the job's turn comes.
 
 pub mod args;
 mod input;

@@ -64,9 +64,10 @@ pub(crate) fn prepare_run<'a>(args: &RunArgs, console: &'a Console) -> Result<(J
     let shares_terminal = console.is_stderr_terminal() || env::var_os("PARALLEL_SEQ").is_some();
     plan.shares_warnings = args.detach || plan.is_sweep_job && shares_terminal;
     plan.request.time_limit_seconds = args.time.map(|TimeLimit(seconds)| seconds);
-    // A host's max_job_time decides whether it can serve the job.
+    // `shape` hashes what decides which hosts can serve the job. Through max_job_time, that includes its time limit.
     plan.request.shape ^= u64::from(plan.request.time_limit_seconds.unwrap_or(0));
-    // Counting promised memory would turn a request that cannot wait into a failure.
+    // With --mem-free, the host also counts memory that it has promised to other jobs. A job that cannot wait would
+    // fail on that, so it skips this check.
     if !args.no_wait
         && let Some(MemorySize(bytes)) = args.job.choose.mem_free
     {

@@ -37,7 +37,7 @@ enum CheckSource {
 struct HealthCheckState {
     source: CheckSource,
     next_run_at: Timestamp,
-    /// The latest problem, found in the last `runs_at_same_severity` runs.
+    /// The latest problem. The last `runs_at_same_severity` runs have found one of this level.
     problem: Option<(HealthCheckLevel, String)>,
     runs_at_same_severity: u32,
     /// The last problem that was logged, so that it is not repeated on every run.

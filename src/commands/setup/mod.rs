@@ -73,7 +73,8 @@ impl PortsInUse {
         [port.get(), port.next_port()].iter().any(|port| self.udp.contains(port))
     }
 
-    /// The user's first free block. The network of `net up` keeps its block even if it is stopped or on other hosts.
+    /// The first free ports among the user's candidates. Those of a `net up` network count as taken even if it is
+    /// stopped or on other hosts.
     fn free_user_ports(&self) -> Ports {
         let uid = privileges::current_uid();
         let deployed_port = deployment::client_port(&Environment::of_process());
@@ -228,7 +229,7 @@ fn print_next_steps(daemon_scope: DaemonScope, seeds: &[String], console: &Conso
     Ok(Exit::Success)
 }
 
-/// Fails if a silent seed is waiting with an invitation. It is not off, so waiting longer would not help.
+/// Fails if a seed that does not gossip with this host has an invitation open. It is up, so waiting would not help.
 fn reject_unused_invitation(seed: &str, scope: DaemonScope) -> Result<(), Failure> {
     if !HostAddress::parse(seed, Port::GOSSIP).is_ok_and(|address| is_inviting(&address)) {
         return Ok(());

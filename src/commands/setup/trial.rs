@@ -10,12 +10,12 @@ use crate::os::net::udp;
 use crate::os::process::processes;
 use crate::os::shell;
 
-/// The error with the steps to one shared queue, if a private daemon has these ports.
+/// If a private daemon has these ports, returns an error that says how to replace it with the system's.
 pub(super) fn find_conflict(port: Port, client_port: Port) -> Option<Failure> {
     let socket = udp::list_sockets().into_iter().find(|socket| socket.port == port.get())?;
     let pid = processes::find_socket_holder(socket.inode).filter(|process| process.name == "peermon")?.pid;
 
-    // PeerMon 1.1's daemon has the same name.
+    // Ask the daemon itself, because the process name also matches PeerMon 1.1.
     let address = DaemonLocation::Tcp(HostAddress::Address(([127, 0, 0, 1], client_port.get()).into()));
     let mut client = Client::connect(&DaemonSelector::At(address), &Environment::of_process()).ok()?;
     if !client.checkup().ok()?.private {

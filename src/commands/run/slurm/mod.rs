@@ -16,13 +16,14 @@ use options::{Equivalent, Request, Tasks};
 /// Replaces the hint of a usage error of `peermon run` if its command line has options of srun, sbatch or similar tools.
 pub(crate) fn add_hint(failure: Failure) -> Failure {
     let mut requests = options::parse_slurm(&run_arguments());
-    // The word after such a flag starts the command.
+    // A flag such as `-d` takes no value here, so the word after it starts the job's command, which is not examined.
     if let Some(index) = requests.iter().position(|request| means_detach(request) && request.words.len() > 1) {
         requests.truncate(index + 1);
     }
     let requests = requests.into_iter().take_while(|request| request.name.starts_with('-'));
     let (host_counts, requests): (Vec<_>, Vec<_>) = requests.partition(|request| request.name == "-n");
 
+    // An option is foreign if `peermon run` rejects it. `-o` and `-p` exist in both, so their values decide.
     let is_foreign = |request: &&Request| match request.name.as_str() {
         "-o" => !request.value.contains(['=', ' ']),
         "-p" => request.value.starts_with(char::is_alphabetic),

@@ -1,4 +1,7 @@
-//! The options of sbatch, srun and qsub, and their equivalents.
+//! Translates the options of sbatch, srun and qsub into those of `peermon run`, for advice to the user.
+//!
+//! A list of names is one string, separated by spaces, in which `pbs:` marks qsub's names. Amounts become per host:
+//! `-N 2 -n 8 -c 2` gives `--cpus 8`.
 
 use std::fmt;
 
@@ -226,7 +229,7 @@ fn count(all: &[Request], names: &str) -> Option<usize> {
     (count > 0).then_some(count.into())
 }
 
-/// Like all amounts in peermon, this is per host.
+/// The number of tasks on each host.
 fn task_count(all: &[Request]) -> Option<usize> {
     match last_value(all, TASKS_PER_NODE) {
         Some(_) => count(all, TASKS_PER_NODE),
