@@ -152,8 +152,8 @@ impl Canceller<'_> {
     }
 
     /// Stops the queue first with `announce`, so that its jobs do not replace the running ones. Writing thousands of
-    /// records is slow, so the queued jobs get theirs after the running jobs have stopped. If `announce` returns false,
-    /// as on a full disk, the records come first.
+    /// records is slow, so the queued jobs get theirs after the running jobs have stopped. With only one queued job, or
+    /// on a full disk, the records come first.
     fn cancel_selected_jobs(&mut self, mut snapshot: JobSnapshot) {
         let waiting_jobs = snapshot.stored.iter().filter(|job| job.progress == JobProgress::Waiting);
         let mut queued_jobs: Vec<&JobRecord> = waiting_jobs.map(|job| &job.record).collect();
@@ -239,7 +239,7 @@ impl Canceller<'_> {
         has_replies
     }
 
-    /// Cancels the pending jobs. With `is_outdated`, it takes a new snapshot, because waiting jobs may have started.
+    /// With `is_outdated`, this takes a new snapshot, because waiting jobs may have started.
     fn cancel_pending_jobs(&mut self, snapshot: &JobSnapshot, is_outdated: bool) {
         if !self.pending_job_ids.is_empty() {
             let current = is_outdated.then(|| self.session.snapshot_for_jobs(&self.pending_job_ids));

@@ -78,7 +78,7 @@ fn log_in(dir: &Path, arguments: &[OsString], console: &Console) -> io::Result<i
     }
 
     let mut shell = shell_command(dir, index, words);
-    // A blocked SIGINT shows that the caller relays signals itself, so leave its terminal. Any other login keeps it.
+    // A blocked SIGINT shows that the caller relays signals itself, so detach the shell from the terminal.
     if SigSet::thread_get_mask()?.contains(Signal::SIGINT) { run_in_new_session(shell) } else { Err(shell.exec()) }
 }
 

@@ -1,7 +1,7 @@
 //! Translates the options of sbatch, srun and qsub into those of `peermon run`, for advice to the user.
 //!
 //! A list of names is one string, separated by spaces, in which `pbs:` marks qsub's names. Amounts become per host:
-//! `-N 2 -n 8 -c 2` gives `--cpus 8`.
+//! `-N 2 -n 8 -c 3` is 4 tasks of 3 CPUs on each host, and gives `--cpus 12`.
 
 use std::fmt;
 
