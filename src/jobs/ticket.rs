@@ -59,7 +59,7 @@ impl ReservationTicket {
     pub fn new(daemon: DaemonLocator, job: HeldJob, grant: Option<GrantedReservation>, by_uuid: bool) -> Self {
         let job = HeldJob { resources: grant.map(|grant| grant.resources).unwrap_or_default(), ..job };
         let request = grant.map_or_else(entropy::random_u64, |grant| grant.claim.request);
-        // A grant without GPUs has only the bit `JOB_SLOT`, which stands for the right to start a job on the host.
+        // Without GPUs, all three are 0. The bit `JOB_SLOT` is not a GPU, but the right to start a job on the host.
         let (acceptable_gpus, count, devices) = grant
             .filter(|grant| grant.gpu_mask & !Claim::JOB_SLOT != 0)
             .map_or((0, 0, 0), |grant| (grant.claim.fitting, grant.claim.count, grant.gpu_mask));

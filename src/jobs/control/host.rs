@@ -135,7 +135,7 @@ impl LocalJobs<'_> {
         }
     }
 
-    /// Cancels a queued job in its record, and a started one by signalling its owner. If no owner can be signalled, the
+    /// Cancels a queued job in its record, and a started one by signalling its owner. If it has no running owner, the
     /// processes that the daemon lists are stopped.
     fn cancel(&self, jobs: &[TargetJob]) -> Outcomes {
         let deadline = clock::now().after(stop::STOP_TIMEOUT);

@@ -1,7 +1,6 @@
 //! Asks another host over ssh to check or cancel jobs, or to print a log.
 //!
-//! The request is sent after `READY_BANNER`, and the reply follows `REPLY_BANNER`. Other output of the login is
-//! skipped.
+//! The request is sent after `READY_BANNER`, and the reply follows `REPLY_BANNER`. Other output is skipped.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;

@@ -39,7 +39,7 @@ pub(super) enum Event {
     Stop(Signal),
     /// The supervisor itself has received this signal.
     Signal(Signal),
-    /// The caller permits the start. A job on several hosts meets at this port.
+    /// The caller permits the start. The processes of a job on several hosts connect to this port.
     Start(u16),
     Resize(WindowSize),
     Withdraw(WorkerStopReason),

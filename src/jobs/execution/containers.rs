@@ -17,7 +17,7 @@ pub(super) const WARNED_VAR: &str = "PEERMON_JOB_CONTAINER_WARNED";
 
 const ENGINES: [&str; 6] = ["docker", "docker-compose", "nvidia-docker", "podman", "nerdctl", "enroot"];
 
-/// Common options of the engines that take no value. Any other option is assumed to take the next word.
+/// Common options of the engines that take no value. Any other option without `=` is assumed to take the next word.
 const LONG_SWITCHES: [&str; 8] = ["rm", "init", "interactive", "tty", "detach", "privileged", "read-only", "quiet"];
 const SHORT_SWITCHES: &str = "ditPq";
 
@@ -108,7 +108,7 @@ pub(super) fn check_command_line(command_line: &str, selector: &str, gpus: &str)
 }
 
 /// Returns the engine and the remedy, if a container gets neither the selector nor a list of only reserved devices. For
-/// example, `docker run --gpus all IMAGE` is a mistake, and adding `-e CUDA_VISIBLE_DEVICES` corrects it.
+/// example, `docker run --gpus all IMAGE` is reported, unless it also has `-e CUDA_VISIBLE_DEVICES`.
 fn find_mistake(command_line: &str, selector: &str, gpus: &str) -> Option<(String, String)> {
     let unquoted = command_line.replace(['"', '\'', '\\'], "");
     let words: Vec<&str> = unquoted.split([' ', '\t', '\n', '\0', ';', '(']).filter(|word| !word.is_empty()).collect();

@@ -1,5 +1,5 @@
-//! Lets a job's supervisor outlive its *caller*, the process that launched it over ssh. The supervisor leaves the
-//! login, writes the job's log and records the job's end.
+//! Lets a job's supervisor outlive its *caller*, the process that launched it. The supervisor leaves the login, writes
+//! the job's log and records the job's end.
 
 use std::io::{self, Write};
 use std::path::Path;

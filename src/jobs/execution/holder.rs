@@ -371,8 +371,7 @@ impl ReservationHolder {
         true
     }
 
-    /// Releases the reservation. If the request fails, the daemon releases it on noticing that the processes have
-    /// ended.
+    /// If this request fails, the daemon releases the reservation once the job's processes have ended.
     fn release(&mut self) {
         // The locks go first, because the daemon may grant the GPUs again at once.
         self.gpu_locks.clear();

@@ -75,8 +75,9 @@ impl OomWatch {
         self.poll(usage)
     }
 
-    /// If the count has risen, the kill is the job's if one of its large processes has just died, or any is dying.
-    /// Otherwise it is reported as possible, if the count is the control group's and the job has had a large process.
+    /// A new kill is attributed to the job if one of its large processes has just died, or any of its processes is
+    /// dying. Otherwise it is reported as possible if the count is the control group's and the job has had a large
+    /// process.
     fn poll(&mut self, usage: &UsageMonitor) -> Option<Intervention> {
         // This comes first, so that a process cannot leave the list before its kill is counted.
         let previous = std::mem::replace(&mut self.likely_victims, usage.large_processes());

@@ -1,8 +1,9 @@
 //! Runs one job on the target host: relays its streams, and ends its processes if the *caller* (the submitting process)
 //! asks or disappears.
 //!
-//! A job can outlast its command. After a success, a single job without a terminal stays open until its output closes,
-//! as under ssh. A separate process, the *holder*, renews the reservation, and signals the time limit and idle GPUs.
+//! A job can outlast its command. After a success, an ordinary job without a terminal stays open until its output
+//! closes, as under ssh. A separate process, the *holder*, renews the reservation, and signals the time limit and idle
+//! GPUs.
 //!
 //! Every write that can block has its own thread, so the main loop keeps its deadlines when the network is down.
 
@@ -494,8 +495,8 @@ impl Supervisor {
             Ok(Event::Signal(signal)) => {
                 self.warn(format!("the job's supervisor received {signal}; ending the job"));
                 thread::sleep(UNIT_SIGNAL_DELAY);
-                // If systemd has signalled all processes, send no second TERM. It would end those that the job has
-                // started to handle the first.
+                // If systemd has signalled all processes, send no second TERM. It would end the processes that the job
+                // has started to handle the first.
                 let signal = if self.descendants.were_all_signalled() { Signal::SIGCONT } else { Signal::SIGTERM };
                 self.stop_processes(ProcessScope::All, signal);
             }
@@ -531,8 +532,8 @@ impl Supervisor {
         }
     }
 
-    /// Handles a reaped child. If the command has ended by itself, a worker or a failed rank loses its other processes
-    /// at once. A failed single job first gets a second for its output to close.
+    /// Handles a reaped child. If the command has ended by itself, the other processes of a worker or a failed rank are
+    /// stopped at once. A failed job on one host first gets a second for its output to close.
     fn handle_exit(&mut self, child: Pid, end: JobEnd) {
         if matches!(self.phase, JobPhase::Retiring { pid, .. } if pid == child) {
             if let JobEnd::Exited(code @ 1..) = end {

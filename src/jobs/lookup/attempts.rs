@@ -56,7 +56,8 @@ impl<'a> AttemptWatcher<'a> {
 
     /// Reports an end other than success. Returns `None` while the attempt has ended but awaits that decision.
     pub fn progress(&mut self, watcher: &mut JobWatcher) -> Result<Option<JobProgress>, Failure> {
-        // Read this before the end. The runner decides only after the real end, which may replace a presumed `lost`.
+        // Read this before the job's progress. The runner decides only after the real end, which may replace a presumed
+        // `lost`.
         let may_be_retried = self.store.may_be_retried(self.record);
         let progress = watcher.progress(self.record.id)?;
         let JobProgress::Ended(_, end) = &progress else { return Ok(Some(progress)) };

@@ -2,8 +2,8 @@
 //!
 //! A batch is *settled* once all its jobs have ended and the user has seen all its failures. It ends when the user sees
 //! one of its results at or after that time, and the next job starts a new batch. For example, a job fails at 10:00,
-//! and `peermon jobs` shows that at 10:30. A job of that name would join the batch at 10:20, and start a new one at
-//! 10:40.
+//! and `peermon jobs` shows that at 10:30. Another job of that name joins the batch if it is submitted at 10:20, but
+//! starts a new one at 10:40.
 //!
 //! A rerun joins the batch of its original. The records determine all this, so no batch is stored. A record without a
 //! *store time*, the file system's time of submission, comes from an earlier release.

@@ -9,7 +9,7 @@ use crate::os::shell;
 /// For more jobs, a warning gives the command that lists them.
 const LISTED_IDS_MAX: usize = 20;
 
-/// An *earlier batch* has the jobs from before the user reused their name. `words` are the command's JOB arguments.
+/// An *earlier batch* has the jobs whose name the user has since reused. `words` are the command's JOB arguments.
 pub(super) fn warn_of_earlier_failures(session: &JobSession, ids: &[JobId], words: &[String]) {
     let remedy = match ids.len() {
         0 => return,

@@ -67,8 +67,8 @@ fn has_supervisor_seen_end(start: &StartRecord, end: &EndRecord) -> bool {
     start.hosts.len() == 1 && (end.state != JobState::Lost || end.usage.is_some())
 }
 
-/// Whether to check the *owner*, the process that records the job's end. For several hosts, it runs on this host.
-/// Otherwise it is the supervisor, which is checked only if its host has reported its jobs without it.
+/// Whether to check the *owner*, the process that records the job's end. The owner of a job on several hosts runs on
+/// this host. Any other owner is a supervisor, which is checked only if it is missing from its host's job list.
 fn may_owner_have_ended(snapshot: &JobSnapshot, id: JobId, start: &StartRecord) -> bool {
     if start.hosts.len() > 1 {
         return start.owner.is_running() != Some(true);

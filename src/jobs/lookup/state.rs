@@ -26,8 +26,8 @@ pub(super) enum HostStatus {
 /// A state, and its explanation for the user.
 pub(super) type StateWithNote = (JobState, Option<String>);
 
-/// The state of a job that was queued on another host `age_seconds` ago, and that no daemon lists. It is *stalled* if
-/// it should be listed by now, because it then does not start until its queue is resumed.
+/// The state of a job that was queued on another host `age_seconds` ago, and that no daemon lists. If it should be
+/// listed by now, it is *stalled*: it will not start until its queue is resumed.
 pub(super) fn infer_unlisted_job_state(origin: &str, status: HostStatus, age_seconds: u64) -> StateWithNote {
     let reason = match status {
         HostStatus::Unknown => return (JobState::Waiting, Some(format!("not confirmed by {origin}"))),

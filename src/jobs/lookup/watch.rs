@@ -22,7 +22,8 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const CLUSTER_QUERY_INTERVAL_MIN: Duration = Duration::from_millis(500);
 const CLUSTER_QUERY_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
-/// A job must appear lost or stalled for this long before that is reported, because its daemon may just have restarted.
+/// A job without a recorded end must appear lost or stalled for this long before that is reported, because its daemon
+/// may just have restarted.
 const LOST_OR_STALLED_GRACE: Duration = Duration::from_secs(15);
 
 pub(crate) struct JobWatcher<'a> {

@@ -1,7 +1,7 @@
 //! Records cancellations as new names for existing files, so that they work on a full disk.
 //!
 //! A started job gets the name `cancel` in its directory, which its *owner*, the process that records its end, polls. A
-//! waiting job gets a `start.json`, which can be created only once, and so never starts.
+//! waiting job gets a `start.json`. That file can be created only once, so the job never starts.
 
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
@@ -44,8 +44,8 @@ impl JobStore {
     pub fn cancel_in_place(&self, id: JobId) -> io::Result<bool> {
         let job = self.file(id, JOB_FILE);
         let start = self.file(id, START_FILE);
-        // Link first, because NFS cannot rename without replacing. Otherwise rename, because a link needs an inode on
-        // tmpfs.
+        // Link first, because NFS cannot rename without replacing. Rename if that fails, as on a tmpfs without free
+        // inodes.
         let rename = |error| renameat_with(CWD, &job, CWD, &start, RenameFlags::NOREPLACE).map_err(|_| error);
         match fs::hard_link(&job, &start).or_else(rename) {
             Ok(()) => Ok(true),

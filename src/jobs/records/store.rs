@@ -212,8 +212,8 @@ impl JobStore {
         atomic_file::replace_secret_file(&self.dir(job.record.id).join(name), &text, None)
     }
 
-    /// Like [`Self::end`], but blocks for as long as the file system is full or unwritable. Only the process that runs
-    /// the job calls it.
+    /// Like [`Self::end`], but blocks for as long as the file system is full or unwritable. Only the process that
+    /// coordinates a job on several hosts calls it.
     pub fn end_persistently(&self, id: JobId, end: &EndRecord) -> io::Result<()> {
         retry_saving_end(end, || self.end(id, end))
     }

@@ -30,7 +30,7 @@ pub(crate) fn local_directory() -> io::Result<PathBuf> {
     ensure("/tmp").or_else(|error| ensure("/dev/shm").map_err(|_| io::Error::other(error)))
 }
 
-/// The Unix time. Unlike the monotonic clock, it is comparable across reboots.
+/// Unlike the monotonic clock, Unix time is comparable across reboots.
 pub(super) fn wall_clock() -> Timestamp {
     Timestamp::from_micros(clock::unix_micros().cast_signed())
 }

@@ -1,5 +1,6 @@
 //! Tracks a user's recent jobs on this host, so that it can decline more after a *streak* of quick failures. Only the
-//! jobs of a *sweep* (an unattended series) count as failures, and any success clears them.
+//! jobs of a *sweep* (an unattended series) count as failures. Any success clears the streak, as does the end of a
+//! sweep job that has run for a minute.
 //!
 //! The file `HOST.START` is a running job, and `HOST.START.END` a failure within a minute, whose file holds the cause.
 //! The times are Unix microseconds. A name ends with `.evidence` if similar jobs were doing better elsewhere. Each

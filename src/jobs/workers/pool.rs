@@ -1,7 +1,7 @@
 //! The state of `peermon workers`: starts workers, withdraws them, and decides what each worker's end means.
 //!
 //! A failed worker delays the next one on its host. If the command itself seems to be at fault, the failure also counts
-//! in `Waves`, which pauses all starts and gives up after five failed rounds.
+//! in `Waves`, which pauses all starts and gives up after five failed rounds in a row.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -251,9 +251,9 @@ impl<'a> Pool<'a> {
     /// Handles a worker that could not start, or that ended without being withdrawn.
     fn handle_failed_worker(&mut self, worker: &Worker, outcome: JobOutcome, stderr_lines: &[String], now: Timestamp) {
         let host = worker.host.id;
-        // Once the command has run somewhere, a host's fault does not count towards giving up. It is the command's
-        // fault if it ran and ended, or if a host that has run it before rejects it, because its files have been
-        // removed.
+        // Once the command has run somewhere, a host's fault does not count towards giving up. The command is at fault
+        // if it ran and ended. It is also at fault if a host that has run it before rejects it, which suggests that its
+        // files have been removed.
         let failure = StartFailure::of(&outcome);
         let is_host_fault = match failure {
             Some(StartFailure::Rejected) => !self.used_hosts.contains(&host),

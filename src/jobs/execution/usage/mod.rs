@@ -87,8 +87,8 @@ impl UsageMonitor {
             || !sample::large_processes(&self.tree.running_processes()).is_empty()
     }
 
-    /// Reads the cheap counters in every round, and measures the memory only when `Pace` allows it. Each round is
-    /// followed by a pause of 1,000 times its CPU time without that measurement, and of at least a second.
+    /// Reads the cheap counters in every round, and measures the memory only when `Pace` allows it. The pause after a
+    /// round is 1,000 times its CPU time, not counting that measurement, and at least a second.
     fn keep_sampling(&self, ticket: Option<&ReservationTicket>) {
         let mut excess = ExcessCheck::new(self.reserved, clock::now());
         thread::sleep(SAMPLE_INTERVAL_MIN);

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-/// A steady job costs 0.1% of a core, and a changing one 1%.
+/// Searching costs 0.1% of a core for a steady job, and 1% for a changing one.
 pub(super) const STEADY_PAUSE: u32 = 1000;
 const CHANGING_PAUSE: u32 = 100;
 /// A job can outgrow its previous maximum only a few times.
@@ -20,7 +20,7 @@ const CHANGE_DIVISOR: u64 = 16;
 pub(super) struct Counters {
     /// Counts a shared page once for each process.
     pub resident_bytes: u64,
-    /// The size of the minor page faults. It reveals copies of shared pages, which leave the resident size unchanged.
+    /// Minor page faults times the page size. Copying a shared page raises this, but not the resident size.
     pub faulted_bytes: u64,
 }
 
