@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use super::process::privileges;
+use super::process::{executable, privileges};
 use crate::model::parse::text::Encoding;
 
 /// Quotes `text` as one shell word.
@@ -71,7 +71,7 @@ pub fn peermon_as_root(arguments: &str) -> String {
 /// It never names a user's own copy, which root should not run.
 #[must_use]
 pub fn sudo_peermon(arguments: &str) -> String {
-    let executable = env::current_exe().unwrap_or_default();
+    let executable = executable::installed_path().unwrap_or_default();
     let is_owned_by_root = executable.metadata().is_ok_and(|metadata| metadata.uid() == 0);
     if is_owned_by_root && executable != Path::new("/usr/bin/peermon") {
         format!("sudo {} {arguments}", quote_path(&executable))

@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, SystemTime};
-use std::{env, mem, thread};
+use std::{mem, thread};
 
 use crossbeam::channel::{Sender, unbounded};
 use nix::sys::signal::Signal;
@@ -32,7 +32,7 @@ use crate::jobs::kerberos;
 use crate::jobs::records::{EndRecord, HostProcess, JobProgress, JobStore, RecordError, local_hostname};
 use crate::model::Timestamp;
 use crate::model::job::{JobId, JobRequest, JobState};
-use crate::os::process::background;
+use crate::os::process::{background, executable};
 use crate::os::{clock, logind, threads};
 use crate::scheduler::dispatch::backoff::Backoff;
 use crate::scheduler::dispatch::delays::Obstacle;
@@ -64,7 +64,7 @@ pub(super) fn wake_or_start_runner(store: &JobStore, queue: &Queue) -> Result<()
     let to_failure = io_error_mapper("start the process that launches waiting jobs");
     LoginHistory::for_queue(queue).expire_refusals(false);
 
-    let mut command = command_surviving_logout(&env::current_exe().map_err(&to_failure)?)?;
+    let mut command = command_surviving_logout(&executable::installed_path().map_err(&to_failure)?)?;
     let (mut reader, writer) = io::pipe().map_err(&to_failure)?;
     command.args(["hold", "runner"]).arg(store.path()).current_dir("/");
     command.stdin(Stdio::null()).stdout(writer.try_clone().map_err(&to_failure)?).stderr(writer);

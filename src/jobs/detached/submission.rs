@@ -22,6 +22,7 @@ use crate::model::job::{JobId, JobRequest};
 use crate::os::kerberos::KerberosTicket;
 use crate::os::process::background::{BACKGROUND_MARKER_VAR, RESERVATION_VAR};
 use crate::os::process::context::ProcessContext;
+use crate::os::process::executable;
 
 /// The first byte of an encoded submission.
 const FORMAT_VERSION: u8 = 1;
@@ -136,7 +137,7 @@ impl Submission {
     pub fn spawn_rerun_process(&self, variables: &[(String, OsString)]) -> io::Result<Child> {
         let is_of_login = |name: &OsString| matches_variable_list(LOGIN_CREDENTIAL_VARS, name);
         let original = self.environment.iter().filter(|(name, _)| !is_of_login(name)).cloned();
-        let mut command = Command::new(env::current_exe()?);
+        let mut command = Command::new(executable::runnable_path());
         command.env_clear().envs(original).envs(env::vars_os().filter(|(name, _)| is_of_login(name)));
         command.envs(variables.iter().cloned()).args(["hold", "rerun"]);
 

@@ -13,7 +13,7 @@ use signal_hook::iterator::Signals;
 use super::TicketCopy;
 use crate::jobs::records::HostProcess;
 use crate::os::kerberos::{CACHE_VAR, KerberosTicket};
-use crate::os::process::background;
+use crate::os::process::{background, executable};
 use crate::os::{clock, logind};
 
 /// How long a copy can outlast its owner.
@@ -35,7 +35,7 @@ pub(super) fn start(copy: &TicketCopy, owner: &HostProcess, original: &KerberosT
     let mut command = Command::new("/proc/self/exe");
     command.arg0("peermon");
     if owner.pid.cast_unsigned() != process::id() {
-        command = logind::command_surviving_logout(&env::current_exe()?)
+        command = logind::command_surviving_logout(&executable::installed_path()?)
             .ok_or_else(|| io::Error::other("this host ends your processes at logout"))?;
     }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Stdio;
 use std::time::Duration;
-use std::{env, io, thread};
+use std::{io, thread};
 
 use nix::unistd::setsid;
 
@@ -15,7 +15,7 @@ use crate::jobs::control::{Action, Outcome, TargetJob};
 use crate::jobs::ignore_error;
 use crate::jobs::records::{CancelRequest, JobStore};
 use crate::model::job::JobId;
-use crate::os::process::background;
+use crate::os::process::{background, executable};
 use crate::os::{clock, logind};
 
 /// The pause between attempts grows with the outage.
@@ -39,7 +39,7 @@ pub(crate) fn start(session: &JobSession, ids: &BTreeSet<JobId>) {
 }
 
 fn spawn(ClientArgs { port, socket }: &ClientArgs, ids: &BTreeSet<JobId>) -> io::Result<()> {
-    let mut command = logind::command_surviving_logout(&env::current_exe()?)
+    let mut command = logind::command_surviving_logout(&executable::installed_path()?)
         .ok_or_else(|| io::Error::other("this host ends your processes at logout; run 'loginctl enable-linger'"))?;
     command.args(["hold", "cancel"]).args(ids.iter().map(JobId::to_string));
     command.args(port.map(|port| format!("--port={port}"))).args(socket.iter().map(|path| format!("--socket={path}")));

@@ -4,10 +4,9 @@
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
-use std::path::{self, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::{env, io};
+use std::{env, io, path};
 
 use nix::sched::{sched_getaffinity, sched_setaffinity};
 use nix::sys::signal::SigSet;
@@ -16,8 +15,8 @@ use procfs::process::Process;
 use signal_hook::consts::{FORBIDDEN, SIGPIPE};
 
 use crate::client::{DaemonLocation, DaemonSelector};
-use crate::os::process::background;
 use crate::os::process::status::read_status;
+use crate::os::process::{background, executable};
 
 /// The variables that a login would set or forward, and those with which peermon finds its files.
 const LOGIN_VARS: [&str; 18] = [
@@ -49,7 +48,7 @@ pub(crate) fn hold_command(daemon: &DaemonSelector) -> Command {
     let is_inherited =
         |name: &OsStr| LOGIN_VARS.iter().any(|known| name == *known) || name.as_bytes().starts_with(b"LC_");
 
-    let mut command = Command::new(executable());
+    let mut command = Command::new(executable::runnable_path());
     command.arg0("peermon").arg("hold");
     command.env_clear().envs(account_variables());
     command.envs(env::vars_os().filter(|(name, _)| is_inherited(name)));
@@ -60,14 +59,6 @@ pub(crate) fn hold_command(daemon: &DaemonSelector) -> Command {
         command.env("PEERMON_SOCKET", path::absolute(socket).as_ref().unwrap_or(socket));
     }
     command
-}
-
-/// This program, or its replacement if it was upgraded while the job waited.
-fn executable() -> PathBuf {
-    let path = env::current_exe().unwrap_or_default();
-    let bytes = path.as_os_str().as_bytes();
-    let installed = PathBuf::from(OsStr::from_bytes(bytes.strip_suffix(b" (deleted)").unwrap_or(bytes)));
-    if installed.exists() { installed } else { "/proc/self/exe".into() }
 }
 
 /// Defaults for a caller that lacks these variables, as under cron or in a container.

@@ -17,7 +17,7 @@ use super::alias::ssh_safe_path;
 use crate::cli::exit::{Exit, Failure};
 use crate::os::net::probe::{self, ProbeTarget};
 use crate::os::net::{handover, quick_ack};
-use crate::os::process::background;
+use crate::os::process::{background, executable};
 
 /// Shells that read no startup file with `-c`, and so print nothing.
 const SHELLS_WITHOUT_STARTUP_OUTPUT: [&str; 10] =
@@ -86,7 +86,7 @@ impl Drop for SshSocketPasser {
 
 /// The path of an executable that accepts peermon's subcommands.
 pub(crate) fn peermon_executable() -> Option<PathBuf> {
-    let program = env::current_exe().ok()?;
+    let program = executable::installed_path().ok()?;
     // A copy named smarterSSH accepts none, but is installed next to `peermon`.
     let is_named_smarter_ssh = program.file_stem().is_some_and(|name| name.eq_ignore_ascii_case("smarterSSH"));
     Some(if is_named_smarter_ssh { program.with_file_name("peermon") } else { program })

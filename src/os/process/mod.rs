@@ -5,6 +5,7 @@
 
 pub mod background;
 pub(crate) mod context;
+pub(crate) mod executable;
 pub mod identity;
 pub mod memory_file;
 pub mod parent;

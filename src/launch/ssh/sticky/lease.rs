@@ -6,7 +6,7 @@ use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
-use std::{env, io, mem, thread};
+use std::{io, mem, thread};
 
 use crossbeam::channel::{self, RecvTimeoutError};
 use nix::fcntl::{Flock, FlockArg};
@@ -14,6 +14,7 @@ use nix::sys::stat::fstat;
 
 use crate::cli::exit::Exit;
 use crate::os::net::listeners::tcp_sockets;
+use crate::os::process::executable;
 use crate::os::process::identity::ProcessIdentity;
 
 /// How often the time of last use is stored. A killed process cannot store it on exit.
@@ -39,7 +40,7 @@ impl StickyHostLease {
 
     /// Passes the lease to a background process that runs [`hold_lease_until_ssh_ends`].
     pub fn hold_in_background(self, ssh: ProcessIdentity, socket_inode: Option<u64>) -> io::Result<()> {
-        Command::new(env::current_exe()?)
+        Command::new(executable::runnable_path())
             .args(["ssh-config", "watch", &ssh.to_string()])
             .args(socket_inode.map(|inode| inode.to_string()))
             .stdin(self.0.try_clone()?)
