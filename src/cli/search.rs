@@ -2,7 +2,7 @@
 
 use super::host_query::option_checks::check_filter_names;
 use crate::client::HostTable;
-use crate::facts::{Gpus, Severity, UserPresence, drain_of};
+use crate::facts::{Consumers, Gpus, Severity, UserPresence, drain_of};
 use crate::model::parse::pattern::Pattern;
 use crate::model::{HostState, HostView};
 use crate::scheduler::placement::Filter;
@@ -23,7 +23,12 @@ pub(crate) fn match_hosts_to_search(text: &str, table: &HostTable, show_users: b
         return evaluate_filter(&parse_expression(text, table)?, table, show_users);
     }
 
-    let text_matches = match_hosts_to_text(&text.to_lowercase(), &table.hosts);
+    let mut text_matches = match_hosts_to_text(&text.to_lowercase(), &table.hosts);
+    if show_users {
+        for (is_match, host) in text_matches.iter_mut().zip(&table.hosts) {
+            *is_match |= has_user(host, text);
+        }
+    }
     if text_matches.contains(&true) {
         return Ok(text_matches);
     }
@@ -60,6 +65,14 @@ pub(crate) fn match_hosts_to_text(text: &str, hosts: &[HostView]) -> Vec<bool> {
             || Gpus::from_host(host).is_some_and(|gpus| gpus.list.iter().any(|gpu| has_text(&gpu.model)))
     };
     hosts.iter().map(is_match).collect()
+}
+
+/// Whether the user `name` is logged in to `host`, or runs one of its listed programs or GPU processes.
+pub(crate) fn has_user(host: &HostView, name: &str) -> bool {
+    let mut users = UserPresence::names(host);
+    users.extend(Consumers::from_host(host).unwrap_or_default().list.into_iter().filter_map(|program| program.user));
+    users.extend(Gpus::from_host(host).unwrap_or_default().list.into_iter().flat_map(|gpu| gpu.user_names));
+    host.state.is_available() && users.iter().any(|user| user.eq_ignore_ascii_case(name))
 }
 
 fn parse_expression(text: &str, table: &HostTable) -> Result<Filter, String> {

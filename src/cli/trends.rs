@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use super::exit::Failure;
 use super::host_query::HostQuery;
-use crate::model::{HistoryQuery, HostHistory, HostName};
+use crate::model::{HistoryQuery, HostHistory, HostName, HostView};
 
 /// A sparkline covers ten minutes.
 pub(crate) const TREND_POINTS: usize = 20;
@@ -29,8 +29,10 @@ impl TrendCache {
         Self { started_at: Instant::now(), loads: BTreeMap::new() }
     }
 
-    /// The recent load of each host, oldest first. Only steps that are not cached are fetched.
-    pub fn fetch(&mut self, query: &HostQuery) -> Result<LoadTrendByHost, Failure> {
+    /// The recent load of each host, oldest first. Only steps that are not cached are fetched. The history has no core counts,
+    /// so they are taken from `hosts`.
+    pub fn fetch(&mut self, query: &HostQuery, hosts: &[HostView]) -> Result<LoadTrendByHost, Failure> {
+        let cores: BTreeMap<&HostName, u32> = hosts.iter().filter_map(|host| Some((&host.name, host.cores?))).collect();
         let elapsed_seconds = self.started_at.elapsed().as_secs();
         let first_step = elapsed_seconds / TREND_STEP_SECONDS;
         let last_step = first_step + TREND_POINTS as u64 - 1;
@@ -40,8 +42,10 @@ impl TrendCache {
         for step in missing_steps {
             let seconds_ago = (last_step - step) * TREND_STEP_SECONDS + elapsed_seconds % TREND_STEP_SECONDS;
             let history = query.fetch_history(&HistoryQuery::Then(seconds_ago as u32))?;
-            let hosts = if seconds_ago <= history.since_seconds { history.hosts } else { Vec::new() };
-            let loads = hosts.iter().filter_map(|host| Some((host.name.clone(), load_percent(host)?)));
+            let samples = if seconds_ago <= history.since_seconds { history.hosts } else { Vec::new() };
+            let loads = samples
+                .iter()
+                .filter_map(|host| Some((host.name.clone(), load_percent(host, cores.get(&host.name).copied())?)));
             self.loads.insert(step, loads.collect());
         }
 
@@ -55,6 +59,14 @@ impl TrendCache {
     }
 }
 
-fn load_percent(host: &HostHistory) -> Option<u16> {
-    *host.recent.figures.iter().find(|series| series.figure == "load_percent")?.mean.first()?
+/// The load average per core. Older daemons record only the running tasks, which omit those that wait for I/O.
+fn load_percent(host: &HostHistory, cores: Option<u32>) -> Option<u16> {
+    match sample(host, "load1_tenths").zip(cores) {
+        Some((tenths, cores)) => Some((f64::from(tenths) * 10.0 / f64::from(cores.max(1))).round() as u16),
+        None => sample(host, "load_percent"),
+    }
+}
+
+fn sample(host: &HostHistory, metric: &str) -> Option<u16> {
+    *host.recent.figures.iter().find(|series| series.figure == metric)?.mean.first()?
 }

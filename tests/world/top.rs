@@ -3,22 +3,24 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use peermon::client::HostTable;
-use peermon::facts::{Drain, HostFacts};
-use peermon::model::{HostState, HostView};
+use peermon::facts::{Consumer, Consumers, Drain, HostFacts, Usage, UserPresence, recent_load};
+use peermon::history::History;
+use peermon::model::{HostState, HostView, Timestamp};
 use peermon::scheduler::placement::{Policy, SelectionCriteria, rank};
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::command::binary;
+use crate::command::{binary, copy_binary};
 use crate::dashboard::{Browser, example, is_browser_missing};
 use crate::fake_daemon::{Behavior, FakeDaemon, table};
-use crate::rows::{host_with_load, with_all_facts};
+use crate::rows::{host_with_load, with_all_facts, with_facts};
 use crate::serve::server::Server;
 use crate::skip;
 use crate::support::daemon::Host;
@@ -117,11 +119,15 @@ impl Drop for Pane {
 
 /// `count` hosts with increasing load. The tenth has a GPU.
 fn lab(count: u32) -> FakeDaemon {
+    FakeDaemon::with_hosts(lab_hosts(count))
+}
+
+fn lab_hosts(count: u32) -> Vec<HostView> {
     let host = |number: u32| {
         let host = host_with_load(&format!("node{number:03}"), f64::from(number) / 50.0, 8, 64);
         if number == 10 { HostView { not_offered: false, ..with_all_facts(host) } } else { host }
     };
-    FakeDaemon::with_hosts((1..=count).map(host).collect())
+    (1..=count).map(host).collect()
 }
 
 fn screen_contains(lines: &[String], text: &str) -> bool {
@@ -186,6 +192,182 @@ fn keyboard_shortcuts_open_ssh_and_save_tagged_hosts() {
     pane.wait_for_screen("the host details", |lines| {
         screen_contains(lines, "Eligible") && screen_contains(lines, "q back")
     });
+}
+
+fn serve_hosts(daemon: &FakeDaemon, hosts: &[HostView]) {
+    daemon.set_behavior(Behavior::Table(Box::new(table(hosts.to_vec()))));
+}
+
+#[test]
+fn head_stays_visible_until_a_row_is_chosen() {
+    let mut hosts = lab_hosts(60);
+    let daemon = FakeDaemon::with_hosts(hosts.clone());
+    let Some(pane) = Pane::open(80, 24, &daemon.socket(), "") else { return };
+    pane.wait_for_screen("the best host", |lines| screen_contains(lines, "> node001"));
+
+    hosts[0].load1_hundredths = Some(700);
+    serve_hosts(&daemon, &hosts);
+    pane.wait_for_screen("the new best host", |lines| lines[5].contains("> node002"));
+
+    pane.press(&["Down"]);
+    pane.wait_for_screen("the chosen host", |lines| screen_contains(lines, "> node003"));
+    hosts[2].load1_hundredths = Some(790);
+    serve_hosts(&daemon, &hosts);
+    pane.wait_for_screen("the end", |lines| screen_contains(lines, "> node003") && screen_contains(lines, "60/60"));
+
+    pane.press(&["N"]);
+    pane.wait_for_screen("the start of a new order", |lines| lines[5].contains("> node001"));
+}
+
+#[test]
+fn pane_keeps_its_host_when_the_order_changes() {
+    let mut hosts = lab_hosts(3);
+    let daemon = FakeDaemon::with_hosts(hosts.clone());
+    let Some(pane) = Pane::open(80, 40, &daemon.socket(), "") else { return };
+    pane.wait_for_screen("the pane", |lines| screen_contains(lines, "node001 load"));
+
+    hosts[0].load1_hundredths = Some(700);
+    serve_hosts(&daemon, &hosts);
+    pane.wait_for_screen("the same pane", |lines| {
+        screen_contains(lines, "node001 load") && lines[8].contains("> node001")
+    });
+}
+
+#[test]
+fn chosen_host_survives_its_absence() {
+    let hosts = lab_hosts(20);
+    let daemon = FakeDaemon::with_hosts(hosts.clone());
+    let Some(pane) = Pane::open(80, 24, &daemon.socket(), "--sort name") else { return };
+    pane.wait_for_screen("a table", |lines| screen_contains(lines, "node001"));
+
+    pane.press(&["Down", "Down", "Tab"]);
+    pane.wait_for_screen("the GPU of another host", |lines| screen_contains(lines, "> node010"));
+    pane.press(&["Tab", "/", "x", "Enter", "Tab"]);
+    pane.wait_for_screen("the host after the other views", |lines| screen_contains(lines, "> node003"));
+
+    // A restarted daemon knows only its own host at first.
+    serve_hosts(&daemon, &hosts[..1]);
+    pane.wait_for_screen("one host", |lines| screen_contains(lines, "1 host;"));
+    serve_hosts(&daemon, &hosts);
+    pane.wait_for_screen("the host after the restart", |lines| screen_contains(lines, "> node003"));
+
+    pane.send("/node012\r");
+    pane.wait_for_screen("the found host", |lines| screen_contains(lines, "1 of 20 hosts"));
+    pane.press(&["Escape"]);
+    pane.wait_for_screen("the found host among the others", |lines| {
+        screen_contains(lines, "> node012") && screen_contains(lines, "node003")
+    });
+}
+
+#[test]
+fn down_host_sorts_last_except_by_age() {
+    let mut hosts = lab_hosts(3);
+    hosts[1] = HostView { state: HostState::Dead, age_hundredths: 60_000, ..host_with_load("crashed", 30.0, 8, 1) };
+    let daemon = FakeDaemon::with_hosts(hosts);
+    for (key, line) in [("load", 4), ("memory", 4), ("age", 2)] {
+        let (_, text) = run(&daemon, &format!("top --sort {key}"));
+        assert_eq!(text.lines().position(|line| line.contains("crashed")), Some(line), "{key}: {text}");
+    }
+
+    let Some(pane) = Pane::open(80, 12, &daemon.socket(), "--sort load") else { return };
+    pane.wait_for_screen("the busiest first", |lines| screen_contains(lines, "> node003"));
+    pane.press(&["C"]);
+    pane.wait_for_screen("the idlest first", |lines| lines[3].contains("> node001") && lines[5].contains("crashed"));
+}
+
+#[test]
+fn writing_asks_before_replacing_a_file() {
+    let daemon = lab(3);
+    let Some(pane) = Pane::open(80, 24, &daemon.socket(), "") else { return };
+    let file = pane.home.path().join("hosts");
+    fs::write(&file, "mine\n").unwrap();
+    pane.wait_for_screen("a table", |lines| screen_contains(lines, "node001"));
+
+    pane.press(&["w", "Enter"]);
+    pane.wait_for_screen("the question", |lines| screen_contains(lines, "hosts exists"));
+    pane.press(&["Enter"]);
+    pane.wait_for_screen("the keys", |lines| screen_contains(lines, "q quit"));
+    assert_eq!(fs::read_to_string(&file).unwrap(), "mine\n");
+
+    pane.press(&["w", "Enter", "y"]);
+    pane.wait_for_screen("the confirmation", |lines| screen_contains(lines, "wrote 1 host"));
+    assert_eq!(fs::read_to_string(&file).unwrap(), "node001\n");
+}
+
+#[test]
+fn login_works_after_upgrade_or_removal() {
+    let daemon = lab(3);
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let program = directory.path().join("peermon");
+    copy_binary(&program);
+    let command = |home: &str| {
+        Pane::top_command(home, &daemon.socket()).replace(binary().to_str().unwrap(), program.to_str().unwrap())
+    };
+    let Some(pane) = Pane::with_command(80, 24, command) else { return };
+
+    for is_replaced in [true, false] {
+        pane.wait_for_screen("a table", |lines| screen_contains(lines, "q quit"));
+        fs::remove_file(&program).unwrap();
+        if is_replaced {
+            copy_binary(&program);
+        }
+        pane.press(&["Enter"]);
+        pane.wait_for_screen("the ssh session", |lines| {
+            pane.home.path().join("went").exists() && screen_contains(lines, "on the other side")
+        });
+        fs::remove_file(pane.home.path().join("went")).unwrap();
+    }
+}
+
+#[test]
+fn sparkline_includes_io_wait() {
+    let blocked = with_facts(host_with_load("blocked", 40.0, 8, 64), |facts| recent_load::add_to_facts(facts, 0));
+    let time_ago = |seconds| Timestamp::ZERO.before(Duration::from_secs(seconds));
+    let mut history = History::new(time_ago(600), 24, true);
+    for seconds in (0..=600).rev().step_by(5) {
+        history.record_host_samples(time_ago(seconds), [blocked.clone()].into_iter());
+    }
+    let state = (table(vec![blocked]), history, time_ago(0));
+    let daemon = FakeDaemon::with_behavior(Behavior::WithHistory(Arc::new(state)));
+
+    let trends: serde_json::Value = serde_json::from_str(&Server::start(&daemon, "").get("/data/trends")).unwrap();
+    assert_eq!(trends["blocked"][10], 500, "{trends}");
+
+    let Some(pane) = Pane::open(140, 10, &daemon.socket(), "") else { return };
+    pane.wait_for_screen("a full sparkline", |lines| screen_contains(lines, &"█".repeat(15)));
+}
+
+#[test]
+fn filter_finds_whole_user_names() {
+    let with_login = |host, user: &str| {
+        let presence = UserPresence { users: 1, ..UserPresence::default() };
+        with_facts(host, |facts| presence.add_to_facts(facts, &[user.to_owned()]))
+    };
+    let program = Consumer { user: Some("ada".to_owned()), program: None, usage: Usage::default() };
+    let daemon = FakeDaemon::with_hosts(vec![
+        with_all_facts(host_with_load("login", 0.0, 8, 64)),
+        with_facts(host_with_load("program", 0.0, 8, 64), |facts| {
+            Consumers { list: vec![program], ..Consumers::default() }.add_to_facts(facts, usize::MAX);
+        }),
+        with_login(host_with_load("other", 0.0, 8, 64), "adam"),
+        with_login(HostView { state: HostState::Dead, ..host_with_load("off", 0.0, 8, 64) }, "ada"),
+    ]);
+
+    for (options, expected) in [("", &["login", "program"][..]), ("--no-people", &[])] {
+        let overview = Server::start(&daemon, options).overview("ada");
+        let matching = overview["hosts"].as_array().unwrap().iter().filter(|host| host["matches"] == true);
+        let mut names: Vec<&str> = matching.map(|host| host["name"].as_str().unwrap()).collect();
+        names.sort_unstable();
+        assert_eq!(names, expected, "{options}");
+    }
+
+    let Some(pane) = Pane::open(80, 24, &daemon.socket(), "") else { return };
+    pane.wait_for_screen("a table", |lines| screen_contains(lines, "other"));
+    pane.send("/ada\r");
+    pane.wait_for_screen("the user's hosts", |lines| screen_contains(lines, "ada  (2 of 4 hosts)"));
+    // The user is logged in to a host that has a GPU, but does not use it.
+    pane.press(&["Tab"]);
+    pane.wait_for_screen("no GPU", |lines| screen_contains(lines, "No matching GPUs"));
 }
 
 #[test]

@@ -50,7 +50,7 @@ pub fn run(args: &TopArgs, console: &Console) -> Result<Exit, Failure> {
     } else if should_print_once {
         let width = terminal_size::terminal_size().map_or(DEFAULT_WIDTH, |(width, _)| width.0);
         if usize::from(width) >= table::WIDE_LAYOUT_WIDTH_MIN {
-            listing.trends = TrendCache::new().fetch(&query).unwrap_or_default();
+            listing.trends = TrendCache::new().fetch(&query, &listing.table.hosts).unwrap_or_default();
         }
         console.print(&table::render_as_text(&listing, width, theme))?;
     } else {

@@ -1,6 +1,5 @@
 //! The event loop. A separate thread polls the daemon, so that a slow reply does not delay the keys.
 
-use std::env;
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
@@ -30,6 +29,7 @@ use crate::model::job::JobList;
 use crate::model::job_list::JobScope;
 use crate::model::{HistoryQuery, HostName, HostView};
 use crate::os::fs::atomic_file;
+use crate::os::process::executable;
 use crate::os::{clock, threads};
 
 /// The redraw interval, and the shortest refresh interval.
@@ -166,7 +166,7 @@ fn start_polling(
         }
         down_hosts::append_expired_hosts(&query, &mut table);
 
-        let trends = trends.fetch(&query).unwrap_or_default();
+        let trends = trends.fetch(&query, &table.hosts).unwrap_or_default();
         let jobs = if needs.jobs { Some(jobs.fetch(&query)) } else { None };
         let extras =
             needs.focused_host.clone().map(|name| HostExtras { history: fetch_history(&query, &name), name, notes });
@@ -242,7 +242,7 @@ impl App<'_> {
 
     /// Runs another peermon command on the terminal.
     fn run_subcommand(&mut self, name: &str, arguments: &[String]) -> io::Result<()> {
-        let mut command = Command::new(env::current_exe()?);
+        let mut command = Command::new(executable::runnable_path());
         command.arg0("peermon").arg(name).args(arguments);
         command.args(self.client.port.map(|port| format!("--port={port}")));
         command.args(self.client.socket.as_ref().map(|socket| format!("--socket={socket}")));

@@ -14,7 +14,7 @@ use crate::cli::trends::LoadTrendByHost;
 use crate::client::HostTable;
 use crate::facts::{Gpus, UserPresence};
 use crate::model::parse::hostlist::natural_order;
-use crate::model::{HostView, NodeId, Timestamp};
+use crate::model::{HostName, HostView, NodeId, Timestamp};
 use crate::scheduler::placement::{Filter, Policy, SelectionCriteria, rank};
 
 /// The order of the hosts.
@@ -67,6 +67,14 @@ pub(crate) enum Row {
     Gpu { host: usize, text: String, gpu: GpuRow },
 }
 
+/// Identifies a row while the rows move. It holds a name, because the id of a down host changes when the daemon restarts.
+#[derive(Clone, Debug)]
+struct Anchor {
+    host: HostName,
+    /// The position among the rows of that host.
+    offset: usize,
+}
+
 /// The host table and its arrangement on screen.
 #[derive(Debug)]
 pub(crate) struct Listing {
@@ -94,8 +102,10 @@ pub(crate) struct Listing {
     gpu_table_width: usize,
     /// The selected row.
     pub cursor: usize,
-    /// Its host and the offset among that host's rows, which the cursor follows when rows move.
-    selection_anchor: Option<(NodeId, usize)>,
+    /// The row that the user chose. The cursor is on it whenever it is listed.
+    chosen: Option<Anchor>,
+    /// The row under the cursor, which the cursor follows while no chosen row is listed.
+    current: Option<Anchor>,
     pub tagged_hosts: BTreeSet<NodeId>,
     /// These two depend on every host, so they are not computed again for each key.
     header: OnceCell<Header>,
@@ -122,7 +132,8 @@ impl Listing {
             gpu_heading: String::new(),
             gpu_table_width: usize::MAX,
             cursor: 0,
-            selection_anchor: None,
+            chosen: None,
+            current: None,
             tagged_hosts: BTreeSet::new(),
             header: OnceCell::new(),
             column_contents: OnceCell::new(),
@@ -163,14 +174,18 @@ impl Listing {
     pub fn sort_by(&mut self, sort: SortKey) {
         self.is_reversed = self.sort == sort && !self.is_reversed;
         self.sort = sort;
-        self.selection_anchor = None;
-        self.refresh_rows_and_cursor();
+        self.restart_at_first_row();
     }
 
     pub fn set_search(&mut self, text: String) {
         self.search = text;
         self.header.take();
         self.refresh_rows_and_cursor();
+
+        // A host that the filter has found stays selected when the filter is cleared.
+        if self.chosen.is_some() && self.view != View::Jobs {
+            self.chosen = self.current.clone();
+        }
     }
 
     /// A filter for hosts means nothing for jobs, so it is cleared between those views.
@@ -179,6 +194,7 @@ impl Listing {
             self.search.clear();
         }
         self.view = view;
+        self.current = None;
         self.header.take();
         self.refresh_rows_and_cursor();
     }
@@ -198,8 +214,7 @@ impl Listing {
         };
 
         self.group = Some((*key).to_owned());
-        self.selection_anchor = None;
-        self.refresh_rows_and_cursor();
+        self.restart_at_first_row();
         Ok(())
     }
 
@@ -207,8 +222,7 @@ impl Listing {
     pub fn group_by_next_label(&mut self) {
         let next = self.labels().into_iter().find(|key| Some(*key) > self.group.as_deref()).map(str::to_owned);
         self.group = next;
-        self.selection_anchor = None;
-        self.refresh_rows_and_cursor();
+        self.restart_at_first_row();
     }
 
     /// The host in `row`, unless that is a group heading.
@@ -219,17 +233,33 @@ impl Listing {
         }
     }
 
-    /// Moves the cursor to `row`, skipping a group heading.
+    /// Moves the cursor to `row` as the user's choice.
     pub fn select(&mut self, row: usize) {
+        self.move_cursor(row);
+        if self.current.is_some() {
+            self.chosen = self.current.clone();
+        }
+    }
+
+    /// Returns the cursor to the first row if it has left the first `height` rows without the user's choice.
+    pub fn keep_head_visible(&mut self, height: usize) {
+        if self.cursor >= height && self.find_row(self.chosen.as_ref()).is_none() {
+            self.move_cursor(0);
+        }
+    }
+
+    /// Moves the cursor to `row`, skipping a group heading.
+    fn move_cursor(&mut self, row: usize) {
         let row = row.min(self.rows.len().saturating_sub(1));
         self.cursor = match self.rows.get(row) {
             Some(Row::Group { .. }) if (1..self.cursor).contains(&row) => row - 1,
             Some(Row::Group { .. }) => row + 1,
             _ => row,
         };
-        self.selection_anchor = self
-            .selected_host()
-            .map(|host| (host.id, self.row_indices_of_host(host.id).take_while(|row| *row < self.cursor).count()));
+        self.current = self.selected_host().map(|host| Anchor {
+            host: host.name.clone(),
+            offset: self.row_indices_of_host(&host.name).take_while(|row| *row < self.cursor).count(),
+        });
     }
 
     pub fn selected_host(&self) -> Option<&HostView> {
@@ -250,8 +280,19 @@ impl Listing {
         (Duration::from_millis(host.age_hundredths.saturating_mul(10)) + now.since(self.fetched_at)).as_secs()
     }
 
-    fn row_indices_of_host(&self, id: NodeId) -> impl Iterator<Item = usize> {
-        (0..self.rows.len()).filter(move |row| self.host(*row).is_some_and(|host| host.id == id))
+    fn row_indices_of_host(&self, name: &HostName) -> impl Iterator<Item = usize> {
+        (0..self.rows.len()).filter(move |row| self.host(*row).is_some_and(|host| host.name == *name))
+    }
+
+    fn find_row(&self, anchor: Option<&Anchor>) -> Option<usize> {
+        let Anchor { host, offset } = anchor?;
+        self.row_indices_of_host(host).take(offset + 1).last()
+    }
+
+    fn restart_at_first_row(&mut self) {
+        self.chosen = None;
+        self.current = None;
+        self.refresh_rows_and_cursor();
     }
 
     /// Starts from the previous order, which a refresh rarely changes, so this usually takes one pass.
@@ -278,8 +319,8 @@ impl Listing {
 
         self.filter_and_sort();
         self.build_rows();
-        let row = self.selection_anchor.and_then(|(id, offset)| self.row_indices_of_host(id).take(offset + 1).last());
-        self.select(row.unwrap_or(0));
+        let row = self.find_row(self.chosen.as_ref()).or_else(|| self.find_row(self.current.as_ref()));
+        self.move_cursor(row.unwrap_or(0));
     }
 
     fn passes_filters(&self, index: usize) -> bool {
@@ -295,8 +336,11 @@ impl Listing {
                 && gpus::rows(host).iter().any(|gpu| matches_gpu_state_or_user(gpu, &text))
         };
 
-        // As an expression, `free` would mean the hosts that have free disk space.
-        let host_match_flags = if hosts.iter().any(has_matching_gpu) {
+        // In the GPU view, a state or a user selects single GPUs. Otherwise `free` would mean the hosts that have free disk
+        // space, and a user would select all GPUs of the hosts that they are logged in to.
+        let selects_single_gpus =
+            self.view == View::Gpus && hosts.iter().any(|host| has_matching_gpu(host) || search::has_user(host, &text));
+        let host_match_flags = if selects_single_gpus {
             Ok(search::match_hosts_to_text(&text, hosts))
         } else {
             search::match_hosts_to_search(&self.search, &self.table, true)
@@ -322,6 +366,11 @@ impl Listing {
         }
         if self.is_reversed {
             self.matching_host_indices.reverse();
+        }
+
+        // A down host shows no readings, so it is last in either direction.
+        if matches!(self.sort, SortKey::Load | SortKey::Memory | SortKey::Gpus | SortKey::Users) {
+            self.matching_host_indices.sort_by_key(|index| !hosts[*index].state.is_available());
         }
     }
 
@@ -386,11 +435,12 @@ fn matches_gpu_state_or_user(gpu: &GpuRow, text: &str) -> bool {
 fn sort_value(sort: SortKey, host: &HostView) -> f64 {
     let value = match sort {
         SortKey::Best | SortKey::Name => None,
+        SortKey::Age => Some(host.age_hundredths as f64),
+        _ if !host.state.is_available() => None,
         SortKey::Load => host.load1_hundredths.map(|load| f64::from(load) / f64::from(host.cores.unwrap_or(1).max(1))),
         SortKey::Memory => host.memory_available_mib.map(|free| -f64::from(free)),
         SortKey::Gpus => Gpus::from_host(host).and_then(|gpus| gpus.free_count()).map(|free| free as f64),
         SortKey::Users => UserPresence::from_host(host).map(|presence| f64::from(presence.users)),
-        SortKey::Age => Some(host.age_hundredths as f64),
     };
     value.unwrap_or(f64::NEG_INFINITY)
 }

@@ -1,5 +1,7 @@
 //! Turns keys and clicks into [`EventLoopAction`]s, and divides the window among its parts.
 
+use std::path::Path;
+
 use ratatui::buffer::Buffer;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers, MouseButton, MouseEvent, MouseEventKind};
 use ratatui::layout::Rect;
@@ -70,6 +72,8 @@ enum InputMode {
     Table,
     Filter,
     Write(Vec<String>, String),
+    /// Asks before `Write` replaces a file.
+    Replace(Vec<String>, String),
     Drain(Vec<String>, String),
     Undrain(Vec<String>),
     /// A host's details, or the help.
@@ -160,6 +164,10 @@ impl Screen {
         match (std::mem::take(&mut self.mode), code) {
             (InputMode::Table, _) => return self.handle_table_key(code),
             (InputMode::Filter, KeyCode::Esc) => self.listing.set_search(String::new()),
+            (InputMode::Write(names, file), KeyCode::Enter) if Path::new(&file).is_file() => {
+                self.mode = InputMode::Replace(names, file);
+            }
+            (InputMode::Replace(names, file), KeyCode::Char('y' | 'Y')) => return EventLoopAction::Write(file, names),
             (InputMode::Write(names, file), KeyCode::Enter) if !file.is_empty() => {
                 return EventLoopAction::Write(file, names);
             }
@@ -168,7 +176,7 @@ impl Screen {
             }
             (InputMode::Undrain(names), KeyCode::Char('y' | 'Y')) => return EventLoopAction::Undrain(names),
             (_, KeyCode::Esc)
-            | (InputMode::Undrain(_), _)
+            | (InputMode::Undrain(_) | InputMode::Replace(..), _)
             | (InputMode::Filter, KeyCode::Enter)
             | (InputMode::Pager(..), KeyCode::Enter | KeyCode::Char('q' | 's' | '?')) => {}
             (InputMode::Filter, _) => {
@@ -190,6 +198,11 @@ impl Screen {
     fn handle_table_key(&mut self, key: KeyCode) -> EventLoopAction {
         let selected_host = self.listing.selected_host().map(|host| host.name.clone());
         let targets = self.listing.tagged_or_selected_host_names();
+
+        // Acting on the row under the cursor chooses it.
+        if matches!(key, KeyCode::Enter | KeyCode::Char('s' | 'w' | 'd' | 'u')) && self.listing.view != View::Jobs {
+            self.listing.select(self.listing.cursor);
+        }
 
         match key {
             KeyCode::Char('/' | '\\') | KeyCode::F(4) => self.mode = InputMode::Filter,
@@ -394,6 +407,7 @@ impl Screen {
         let inner = if has_frame { frame().inner(area) } else { area };
         self.area = Rect { y: inner.y + 1, height: inner.height.saturating_sub(1), ..inner };
         let height = usize::from(self.area.height);
+        self.listing.keep_head_visible(height);
         let cursor = self.listing.cursor;
         let row_count = self.listing.rows.len();
 
@@ -466,6 +480,7 @@ impl Screen {
             }
             InputMode::Filter => "Type a name, label or expression (gpus_free > 0)  Enter keep  Esc clear".to_owned(),
             InputMode::Write(names, file) => format!("Write {} to file: {file}_  (Esc cancels)", list(names)),
+            InputMode::Replace(_, file) => format!("{file} exists. Replace it? (y/N)"),
             InputMode::Drain(names, reason) => format!("Reason for draining {}: {reason}_  (Esc cancels)", list(names)),
             InputMode::Undrain(names) => format!("Undrain {}? (y/N)", list(names)),
             InputMode::Table | InputMode::Pager(..) if !self.status_message.is_empty() => self.status_message.clone(),

@@ -106,6 +106,7 @@ impl DataSource {
     }
 
     pub(super) fn trends(&mut self) -> Result<LoadTrendByHost, String> {
-        self.trends.fetch(&self.query).map_err(|failure| failure.message)
+        let snapshot = self.snapshot_with_down_hosts()?;
+        self.trends.fetch(&self.query, &snapshot.table.hosts).map_err(|failure| failure.message)
     }
 }

@@ -7,11 +7,12 @@ use std::path::Path;
 use std::process::Command;
 use std::{env, fs, io};
 
+use peermon::facts::Drain;
 use peermon::model::{HostState, HostView};
 use serde_json::json;
 
 use crate::fake_daemon::{Behavior, FakeDaemon, table};
-use crate::rows::host_with_load;
+use crate::rows::{host_with_load, with_facts};
 use crate::serve::DemoServer;
 use crate::serve::server::Server;
 use crate::skip;
@@ -328,6 +329,65 @@ fn grid_fits_300_hosts_on_one_screen() {
     browser.wait_for_text("Showing 100 of 300");
     browser.interact(".more button", None);
     browser.wait_until(&count_script("td.name"), &json!(300));
+}
+
+#[test]
+fn badges_lead_to_their_hosts() {
+    if is_browser_missing() {
+        return;
+    }
+    let mut hosts: Vec<HostView> =
+        (1..=300).map(|number| host_with_load(&format!("node{number}"), 0.0, 8, 64)).collect();
+    hosts[249].state = HostState::Dead;
+    hosts[259].state = HostState::Left;
+    hosts[269] = with_facts(hosts[269].clone(), |facts| Drain::new("ada", "fan", 0, None).add_to_facts(facts));
+    hosts.push(host_with_load("downstairs", 0.0, 8, 64));
+    let daemon = FakeDaemon::with_hosts(hosts);
+    let (server, browser) = open_page(&daemon, "#/grid");
+    browser.wait_for_text("1 needs attention");
+
+    for (subset, names) in
+        [("attention", json!(["node250"])), ("drained", json!(["node270"])), ("down", json!(["node250", "node260"]))]
+    {
+        browser.interact(&format!("a.badge[href*={subset}]"), None);
+        browser.wait_until(&texts_script("td.name"), &names);
+    }
+    browser.command("refresh", &json!({}));
+    browser.wait_for_text("2 of 301 hosts");
+    browser.interact("#clear-subset", None);
+    browser.wait_for_text("Showing 100 of 301");
+
+    // Under a typed filter, a badge counts only the matching hosts.
+    browser.visit(server.port, "#/hosts?q=node26");
+    browser.wait_for_text("1 down");
+    browser.interact("a.badge[href*=down]", None);
+    browser.wait_until(&texts_script("td.name"), &json!(["node260"]));
+    browser.check_log();
+}
+
+#[test]
+fn scrolling_by_touch_clears_the_chart_cursor() {
+    if is_browser_missing() {
+        return;
+    }
+    let daemon = example::lab(12);
+    let (_server, browser) = open_page(&daemon, "#/host/gpu1");
+    browser.resize(PHONE);
+    browser.wait_until("document.querySelector('.plot') !== null", &json!(true));
+
+    let touch = |kind: &str, points| {
+        let event = json!({ "type": kind, "touchPoints": points });
+        browser.command("goog/cdp/execute", &json!({ "cmd": "Input.dispatchTouchEvent", "params": event }));
+    };
+    let y = browser.evaluate("document.querySelector('.plot').getBoundingClientRect().top + 20").as_f64().unwrap();
+    let has_cursor = "document.querySelector('path.cursor') !== null";
+    touch("touchStart", json!([{ "x": 200, "y": y }]));
+    browser.wait_until(has_cursor, &json!(true));
+    for distance in [30.0, 60.0, 90.0] {
+        touch("touchMove", json!([{ "x": 200, "y": y - distance }]));
+    }
+    touch("touchEnd", json!([]));
+    browser.wait_until(has_cursor, &json!(false));
 }
 
 #[test]

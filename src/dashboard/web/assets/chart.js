@@ -107,6 +107,8 @@ function cursorControls(index, steps) {
     onpointerdown: follow,
     onpointermove: follow,
     onmouseleave: () => moveCursor(null),
+    // The browser cancels a touch when it turns into scrolling.
+    onpointercancel: () => moveCursor(null),
     /** @param {KeyboardEvent} event */
     onkeydown: (event) => {
       if (!(event.key in targets) || event.altKey) return;

@@ -12,7 +12,7 @@ import { jobCards, jobTable, matchingJobs, userTotals } from "./jobs.js";
 import { grid, hasRooms, roomMap } from "./map.js";
 import { DAY, hostRange, rangeButtons, requestedSeconds, selectedRange } from "./ranges.js";
 import { link, reloadRoute, route, setOptions } from "./route.js";
-import { summaryCards } from "./summary.js";
+import { selectedSubset, summaryCards } from "./summary.js";
 import { placeholder, select } from "./widgets.js";
 
 /** @import { Details, History, Host, Jobs, Overview, Trends, Usage } from "./api.js" */
@@ -155,13 +155,16 @@ function toolbar({ hosts, filter_error }, matching) {
     ...[...labels].sort(naturalOrder).map((label) => [label, `Group by ${label}`]),
   ];
   const canGroup = labels.size > 0 && !["rooms", "events"].includes(route.view);
+  const subset = selectedSubset();
+  const clearSubset = { id: "clear-subset", title: "Remove this filter", onclick: () => setOptions({ only: "" }) };
   const result = filter_error
     ? `Filter not applied: ${filter_error}`
-    : route.q && `${count(matching)} of ${plural(hosts.length, "host")}`;
+    : (route.q || subset) && `${count(matching)} of ${plural(hosts.length, "host")}`;
   return h(
     "div",
     { class: "toolbar", role: "search" },
     filterInput("Filter hosts", "Filter by name, or try gpus_free > 0", Boolean(filter_error)),
+    subset && h("button", clearSubset, `Only: ${subset.text} ×`),
     canGroup && select("Grouping", route.group, groupings, (group) => setOptions({ group })),
     h("p", { id: "filter-result", role: "status" }, result),
   );
@@ -255,13 +258,15 @@ function content(title) {
     return hostPage(currentHost(), details.query === detailsQuery() ? details.value : undefined, details.time, jobs);
   if (route.view === "jobs") return [heading, ...jobsPage()];
   if (route.view === "usage")
-    return [heading, summaryCards(data.hosts), rangeButtons(selectedRange(), DAY), labChart()];
+    return [heading, summaryCards(data.hosts, ""), rangeButtons(selectedRange(), DAY), labChart()];
   const hosts = data.hosts.filter((host) => host.matches);
+  const subset = selectedSubset();
+  const listed = subset ? hosts.filter(subset.has) : hosts;
   return [
     heading,
-    route.view === "gpus" ? gpuCards(hosts, jobs) : summaryCards(hosts),
-    toolbar(data, hosts.length),
-    ...listing(data, hosts),
+    route.view === "gpus" ? gpuCards(hosts, jobs) : summaryCards(hosts, route.q),
+    toolbar(data, listed.length),
+    ...listing(data, listed),
   ];
 }
 

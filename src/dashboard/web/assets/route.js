@@ -1,17 +1,17 @@
 // The page's state is kept in the URL fragment, so links can be shared and work below any path:
-// #/hosts?q=gpus_free>0&sort=-load&group=room, #/host/node5?range=1h
+// #/hosts?q=gpus_free>0&sort=-load&group=room, #/hosts?only=down, #/host/node5?range=1h
 
 import { redraw } from "./dom.js";
 
-/** @typedef {Record<"view" | "host" | "q" | "sort" | "group" | "rows" | "range" | "theme", string>} Route */
+/** @typedef {Record<"view" | "host" | "q" | "only" | "sort" | "group" | "rows" | "range" | "theme", string>} Route */
 
 /** @returns {Route} */
 function parse() {
   const [path, ...query] = location.hash.replace(/^#\/?/, "").split("?");
   const [view, host = ""] = path.split("/");
   const parameters = Object.fromEntries(new URLSearchParams(query.join("?")));
-  const { q = "", sort = "", group = "", rows = "", range = "", theme = "" } = parameters;
-  return { view: view || "hosts", host, q, sort, group, rows, range, theme };
+  const { q = "", only = "", sort = "", group = "", rows = "", range = "", theme = "" } = parameters;
+  return { view: view || "hosts", host, q, only, sort, group, rows, range, theme };
 }
 
 export let route = parse();
@@ -33,7 +33,16 @@ function fragment({ view, host, ...parameters }) {
  */
 export function link(view, host = "") {
   const q = (view === "jobs") === (route.view === "jobs") ? route.q : "";
-  return fragment({ ...route, view, host, q, sort: "", rows: "", range: "" });
+  return fragment({ ...route, view, host, q, only: "", sort: "", rows: "", range: "" });
+}
+
+/**
+ * The URL of the table of those hosts that match the filter `q` and belong to the subset `only`.
+ * @param {string} only
+ * @param {string} q
+ */
+export function subsetLink(only, q) {
+  return fragment({ ...route, view: "hosts", q, only, sort: "", rows: "", range: "" });
 }
 
 /**

@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { bytes, count, naturalOrder, plural, ratio } from "./format.js";
-import { route } from "./route.js";
+import { route, subsetLink } from "./route.js";
 import { bar, card, panel, sshCommand } from "./widgets.js";
 
 /** @import { Gpu, Host } from "./api.js" */
@@ -37,23 +37,34 @@ export function capacityCard(title, free, total, format = count) {
 }
 
 /**
- * @param {number} number
- * @param {string} text
- * @param {string} tone
+ * The subsets of hosts that the badges count, by their names in the URL.
+ * @type {{id: string, text: string, singular?: string, tone: string, has: (host: Host) => boolean}[]}
  */
-function tally(number, text, tone) {
-  return h("span", { class: `badge ${number ? tone : "neutral"}` }, `${count(number)} ${text}`);
-}
+const SUBSETS = [
+  {
+    id: "attention",
+    text: "need attention",
+    singular: "needs attention",
+    tone: "bad",
+    has: (host) => host.needs_attention,
+  },
+  { id: "down", text: "down", tone: "info", has: (host) => host.status === "down" },
+  { id: "drained", text: "drained", tone: "info", has: (host) => host.status === "drained" },
+];
 
-/** @param {Host[]} hosts */
-function hostsCard(hosts) {
-  const troubled = hosts.filter((host) => host.needs_attention);
-  const tallies = [
-    tally(troubled.length, troubled.length === 1 ? "needs attention" : "need attention", "bad"),
-    ...["down", "drained"].map((status) =>
-      tally(hosts.filter((host) => host.status === status).length, status, "info"),
-    ),
-  ];
+/** The subset to which the URL limits the table of hosts, if any. */
+export const selectedSubset = () => SUBSETS.find(({ id }) => route.view === "hosts" && id === route.only);
+
+/**
+ * @param {Host[]} hosts
+ * @param {string} filter
+ */
+function hostsCard(hosts, filter) {
+  const tallies = SUBSETS.map(({ id, text, singular = text, tone, has }) => {
+    const number = sum(hosts, has);
+    const attributes = { class: `badge ${number ? tone : "neutral"}`, href: subsetLink(id, filter) };
+    return h("a", attributes, `${count(number)} ${number === 1 ? singular : text}`);
+  });
   return card("Hosts up", count(sum(hosts, isUp)), `of ${count(hosts.length)}`, h("p", { class: "badges" }, tallies));
 }
 
@@ -68,8 +79,9 @@ function bestCard(hosts) {
 /**
  * Only eligible hosts count as free capacity.
  * @param {Host[]} hosts
+ * @param {string} filter The filter that selected these hosts.
  */
-export function summaryCards(hosts) {
+export function summaryCards(hosts, filter) {
   const workers = hosts.filter((host) => host.status === "up" || host.status === "drained");
   const cores = sum(workers, (host) => host.cores);
   const memory = sum(workers, (host) => host.memory_total);
@@ -78,7 +90,7 @@ export function summaryCards(hosts) {
   return h(
     "div",
     { class: "cards" },
-    hostsCard(hosts),
+    hostsCard(hosts, filter),
     capacityCard("Cores free", sum(workers, freeCores), cores),
     capacityCard("Memory free", freeMemory, memory, bytes),
     gpus > 0 && capacityCard("GPUs free", sum(hosts, freeGpus), gpus),
