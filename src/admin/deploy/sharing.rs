@@ -17,7 +17,7 @@ use super::store::{SavedNetwork, failure_from_write_error};
 use super::up::START_TIMEOUT;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::render::fold::fold_host_names;
+use crate::cli::render::fold::{fold_host_names, fold_with_domains};
 use crate::cli::settings::LoadedSettings;
 use crate::client::{Client, DaemonLocation, DaemonSelector};
 use crate::config::edit::{self, SettingName};
@@ -152,7 +152,7 @@ fn install_executable(hosts: &[SshHost], ssh: &SshOptions, console: &Console) ->
     }
 
     let names: Vec<String> = hosts.iter().map(SshHost::host).collect();
-    console.info(format_args!("your copy of peermon is on {}", fold_host_names(names.iter().map(String::as_str))));
+    console.info(format_args!("your copy of peermon is on {}", fold_with_domains(names.iter().map(String::as_str))));
     Ok(Exit::Success)
 }
 

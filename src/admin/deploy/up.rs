@@ -26,7 +26,7 @@ use super::store::{DataDir, SavedNetwork};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::hidden_network;
-use crate::cli::render::fold::fold_host_names;
+use crate::cli::render::fold::fold_with_domains;
 use crate::cli::render::{UNTRUSTED_LINE_CHARS_MAX, excerpt};
 use crate::client::{Client, DaemonSelector};
 use crate::config::Environment;
@@ -495,7 +495,7 @@ fn check_and_describe_sharing(members: &[(InspectedHost, StatusSummary)], consol
     let format_matching_hosts = |condition: &dyn Fn(&HostProfile, &StatusSummary) -> bool| {
         let matching_members = members.iter().filter(|(member, status)| condition(&member.profile, status));
         let names: Vec<String> = matching_members.map(|(member, _)| member.host.host()).collect();
-        (!names.is_empty()).then(|| fold_host_names(names.iter().map(String::as_str)))
+        (!names.is_empty()).then(|| fold_with_domains(names.iter().map(String::as_str)))
     };
 
     for entry in share {

@@ -23,7 +23,7 @@ impl HostQuery {
             .map(ToString::to_string)
             .collect();
         if !unknown_hosts.is_empty() {
-            let names = render::fold::fold_host_names(unknown_hosts.iter().map(String::as_str));
+            let names = render::fold::fold_with_domains(unknown_hosts.iter().map(String::as_str));
             warnings.push(format!("--exclude: unknown host {names}; run 'peermon query --all' to list the hosts"));
         }
 

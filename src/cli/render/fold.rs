@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::model::HostView;
+
 /// The most digits that are folded, which fit Slurm's 64-bit counter. Slurm turns a longer number into 2^64 - 1 unless
 /// its last digits are in brackets.
 const NUMBER_SUFFIX_DIGITS_MAX: usize = 18;
@@ -35,18 +37,78 @@ fn is_digit(character: char) -> bool {
 /// expanding the result gives exactly these names.
 #[must_use]
 pub fn fold_host_names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    folded_parts(names).join(",")
+}
+
+fn folded_parts<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     let names: BTreeSet<&str> = names.into_iter().collect();
-    let mut folded_parts = Vec::new();
+    let mut parts = Vec::new();
     let mut groups: BTreeMap<&str, Vec<NumberedName<'_>>> = BTreeMap::new();
     for name in names {
         match NumberedName::parse(name) {
             Some(numbered) => groups.entry(numbered.prefix).or_default().push(numbered),
-            None => folded_parts.push(name.to_owned()),
+            None => parts.push(name.to_owned()),
         }
     }
 
-    folded_parts.extend(groups.into_iter().flat_map(|(prefix, numbers)| compress_names_with_prefix(prefix, &numbers)));
-    folded_parts.join(",")
+    parts.extend(groups.into_iter().flat_map(|(prefix, numbers)| compress_names_with_prefix(prefix, &numbers)));
+    parts
+}
+
+/// Folds `names` for people to read, also before a domain: `node[1-3].example.edu`. Slurm does not accept this form.
+#[must_use]
+pub fn fold_with_domains<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    let mut names_by_domain: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (short_name, domain) in names.into_iter().map(split_domain) {
+        names_by_domain.entry(domain).or_default().push(short_name);
+    }
+
+    let mut parts = Vec::new();
+    for (domain, short_names) in names_by_domain {
+        parts.extend(folded_parts(short_names).into_iter().map(|part| part + domain));
+    }
+    parts.join(",")
+}
+
+/// Splits `name` before its first dot. An address has no domain.
+fn split_domain(name: &str) -> (&str, &str) {
+    let is_address = name.trim_end_matches(is_digit).ends_with('.');
+    match name.find('.') {
+        Some(dot) if !is_address => name.split_at(dot),
+        Some(_) | None => (name, ""),
+    }
+}
+
+/// The domain that every known host has, if there is one. Text for people omits it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CommonDomain<'a>(&'a str);
+
+impl<'a> CommonDomain<'a> {
+    /// `hosts` must be the whole table, because a host outside a selection may have the same name in another domain.
+    #[must_use]
+    pub fn of(hosts: &'a [HostView]) -> Self {
+        let mut domains = hosts.iter().map(|host| split_domain(host.name.as_str()).1);
+        let first = domains.next().unwrap_or_default();
+        Self(if domains.all(|domain| domain == first) { first } else { "" })
+    }
+
+    /// `name` without this domain.
+    #[must_use]
+    pub fn strip(self, name: &str) -> &str {
+        let (short_name, domain) = split_domain(name);
+        if domain == self.0 { short_name } else { name }
+    }
+
+    /// Like [`fold_with_domains`], but omits this domain if all `names` have it.
+    #[must_use]
+    pub fn fold<'n>(self, names: impl IntoIterator<Item = &'n str>) -> String {
+        let names: Vec<&str> = names.into_iter().collect();
+        if names.iter().all(|name| split_domain(name).1 == self.0) {
+            fold_host_names(names.into_iter().map(|name| self.strip(name)))
+        } else {
+            fold_with_domains(names)
+        }
+    }
 }
 
 /// One folded name for each width.
@@ -180,6 +242,8 @@ mod tests {
             let names: BTreeSet<String> = names.into_iter().filter(|name| !name.is_empty()).collect();
             let folded = fold_host_names(names.iter().map(String::as_str));
             prop_assert_eq!(&BTreeSet::from_iter(crate::model::parse::hostlist::expand(&folded).unwrap_or_default()), &names);
+            let with_domains = fold_with_domains(names.iter().map(String::as_str));
+            prop_assert_eq!(&BTreeSet::from_iter(crate::model::parse::hostlist::expand(&with_domains).unwrap_or_default()), &names);
             prop_assert_eq!(expand_host_ranges(&folded), names);
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::fold::fold_host_names;
+use super::fold::CommonDomain;
 use super::table::{Alignment, Cell, Emphasis, format_nonempty_columns};
 use super::{ColourStyle, UNTRUSTED_LINE_CHARS_MAX, escape_to_one_line, excerpt, sweeps, units};
 use crate::model::HostName;
@@ -98,6 +98,8 @@ pub struct JobRow<'a> {
     pub total_memory_bytes: Option<u64>,
     /// The highest such total.
     pub peak_total_memory_bytes: Option<u64>,
+    /// The domain to omit from the names of its hosts.
+    pub domain: CommonDomain<'a>,
 }
 
 impl<'a> From<&'a JobSummary> for JobRow<'a> {
@@ -109,6 +111,7 @@ impl<'a> From<&'a JobSummary> for JobRow<'a> {
             available_memory_mib: None,
             total_memory_bytes: None,
             peak_total_memory_bytes: None,
+            domain: CommonDomain::default(),
         }
     }
 }
@@ -143,7 +146,7 @@ impl JobRow<'_> {
         match (&self.summary.hosts[..], self.summary.host_count) {
             ([], 0 | 1) => "-".to_owned(),
             ([], count) => format!("({count} hosts)"),
-            (hosts, _) => fold_host_names(hosts.iter().map(HostName::as_str)),
+            (hosts, _) => self.domain.fold(hosts.iter().map(HostName::as_str)),
         }
     }
 
@@ -388,9 +391,9 @@ pub fn format_totals(totals: &[UserTotals<'_>], style: ColourStyle) -> String {
 
 /// Says what is missing from `list`, one sentence per cause. That about hidden names is the first.
 #[must_use]
-pub fn notices(list: &JobList) -> Vec<String> {
+pub fn notices(list: &JobList, domain: CommonDomain<'_>) -> Vec<String> {
     let names = |hosts: &[HostName]| {
-        let folded = fold_host_names(hosts.iter().map(HostName::as_str));
+        let folded = domain.fold(hosts.iter().map(HostName::as_str));
         (!hosts.is_empty()).then(|| excerpt(&folded, UNTRUSTED_LINE_CHARS_MAX))
     };
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::fold::fold_host_names;
+use super::fold::CommonDomain;
 use super::names::HostNamingMode;
 use super::{ColourStyle, consumers, csv, units};
 use crate::facts::{FIELDS, Field, Gpus, Severity, Unit, Value, custom_text_of, drain_of};
@@ -61,7 +61,7 @@ pub fn format_hosts_by_state(hosts: &[HostView], style: ColourStyle) -> String {
     let header = ["STATE", "HOSTS", "NODELIST"].map(|text| Cell { text: text.to_owned(), emphasis: Emphasis::Heading });
     let mut rows = vec![header.to_vec()];
     for group in groups.values() {
-        let names = fold_host_names(group.iter().map(|host| host.name.as_str()));
+        let names = CommonDomain::of(hosts).fold(group.iter().map(|host| host.name.as_str()));
         rows.push(vec![state_cell(group[0]), group.len().to_string().into(), names.into()]);
     }
     format_rows(&rows, &[Alignment::Left, Alignment::Right, Alignment::Left], style)

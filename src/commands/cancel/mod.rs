@@ -107,7 +107,7 @@ impl Canceller<'_> {
 
     /// Says which of the user's jobs could not be found.
     fn report_missing_jobs(&mut self, snapshot: &JobSnapshot) {
-        for notice in notices(&snapshot.list) {
+        for notice in notices(&snapshot.list, snapshot.common_domain()) {
             self.session.console.warn(notice);
         }
         if let Some(failure) = &snapshot.daemon_error {

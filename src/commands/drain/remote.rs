@@ -11,7 +11,7 @@ use crate::cli::args::ClientArgs;
 use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_table::unknown_host_hint;
-use crate::cli::render::fold::fold_host_names;
+use crate::cli::render::fold::fold_with_domains;
 use crate::cli::settings::LoadedSettings;
 use crate::client::{Client, DaemonLocation, DaemonSelector, DrainOrder, HostTable, Port};
 use crate::config::deployment;
@@ -137,7 +137,7 @@ impl SshDrainClient {
         let verb = if drain_request.is_some() { "drain" } else { "undrain" };
         let groups: Vec<String> = failed_by_cause
             .iter()
-            .map(|(cause, names)| fold_host_names(names.iter().map(String::as_str)) + *cause)
+            .map(|(cause, names)| fold_with_domains(names.iter().map(String::as_str)) + *cause)
             .collect();
         let message = format!("failed to {verb} {}", groups.join("; "));
         (succeeded, hint.map_or(Ok(()), |hint| Err(Failure::new(Exit::Failed, message, hint))))

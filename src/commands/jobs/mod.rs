@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::job_details::format_details;
 use crate::cli::render::jobs::{self, DetachedJobDetails, JobRow};
 use crate::cli::time::format_rfc3339;
@@ -67,6 +68,7 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
         jobs.iter().map(|job| record_details(&session.store, job, has_been_rerun(job.summary.id))).collect();
     let available_memory_mib =
         snapshot.table.as_ref().and_then(|table| QueueState::most_available_memory_mib(&table.hosts));
+    let domain = snapshot.common_domain();
     let rows: Vec<JobRow> = jobs
         .iter()
         .zip(&details)
@@ -80,6 +82,7 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
                 Some(end) => end.usage.and_then(|usage| usage.peak_total_memory_bytes),
                 None => memories.get(&job.summary.id).map(|memory| memory.peak_bytes),
             },
+            domain: if shows_details { CommonDomain::default() } else { domain },
         })
         .collect();
 
@@ -95,7 +98,9 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
     if rows.is_empty() && !args.json && snapshot.daemon_error.is_none() {
         console.info(empty_list_message(args));
     }
-    for notice in jobs::notices(&snapshot.list).into_iter().chain(AvoidedHosts::of_store(&session.store).warnings()) {
+    for notice in
+        jobs::notices(&snapshot.list, domain).into_iter().chain(AvoidedHosts::of_store(&session.store).warnings())
+    {
         console.warn(notice);
     }
 

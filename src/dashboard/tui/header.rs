@@ -57,10 +57,15 @@ impl Header {
     pub fn new(listing: &Listing) -> Self {
         let indices = &listing.matching_host_indices;
         let mut header = Self { totals: format_totals(listing, indices), ..Self::default() };
+        let domain = listing.domain();
         for index in indices {
             let host = &listing.table.hosts[*index];
             for (severity, name) in attention::reasons(host, &listing.table) {
-                header.problems.entry((Reverse(severity), name)).or_default().push(host.name.to_string());
+                header
+                    .problems
+                    .entry((Reverse(severity), name))
+                    .or_default()
+                    .push(domain.strip(host.name.as_str()).to_owned());
             }
             if host.state.is_available() {
                 header.add_resources(host);

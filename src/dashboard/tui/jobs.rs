@@ -168,13 +168,14 @@ impl JobsView {
 
         let text = filters.as_ref().map_or("", |(text, ..)| text);
         let matching_jobs = list.jobs.iter().filter(|job| is_on_selected_host(job) && matches_text(job, text));
-        let rows: Vec<JobRow<'_>> = matching_jobs.map(JobRow::from).collect();
+        let domain = listing.domain();
+        let rows: Vec<JobRow<'_>> = matching_jobs.map(|job| JobRow { domain, ..job.into() }).collect();
 
         let lines = |table: String| table.lines().map(str::to_owned).collect();
         self.totals = lines(jobs::format_totals(&jobs::totals_by_user(&rows), ColourStyle::Plain));
         self.jobs = lines(jobs::format_table(&rows, true, ColourStyle::Plain));
         self.job_waiting_flags = rows.iter().map(|row| row.summary.state == JobState::Waiting).collect();
-        self.notices = jobs::notices(&list).iter().map(|notice| format!("Note: {notice}\n")).collect();
+        self.notices = jobs::notices(&list, domain).iter().map(|notice| format!("Note: {notice}\n")).collect();
 
         let waiting = self.job_waiting_flags.iter().filter(|is_waiting| **is_waiting).count();
         let counts = format!("{} running, {waiting} waiting", rows.len() - waiting);

@@ -8,6 +8,7 @@ use clap::ValueEnum;
 
 use super::header::Header;
 use super::table::ColumnContents;
+use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::search;
 use crate::cli::trends::LoadTrendByHost;
@@ -199,6 +200,11 @@ impl Listing {
         self.refresh_rows_and_cursor();
     }
 
+    /// The domain that the screen omits from host names.
+    pub fn domain(&self) -> CommonDomain<'_> {
+        CommonDomain::of(&self.table.hosts)
+    }
+
     /// The label keys of all hosts.
     pub fn labels(&self) -> BTreeSet<&str> {
         self.table.hosts.iter().flat_map(|host| &host.labels).map(|label| label.key()).collect()
@@ -377,9 +383,13 @@ impl Listing {
     fn build_rows(&mut self) {
         let hosts = &self.table.hosts;
         let text = self.search.trim().to_lowercase();
+        let domain = CommonDomain::of(hosts);
         let gpu_rows = |index: &usize| {
             let mut rows = if self.view == View::Gpus { gpus::rows(&hosts[*index]) } else { Vec::new() };
             rows.retain(|gpu| self.host_match_flags[*index] || matches_gpu_state_or_user(gpu, &text));
+            for gpu in &mut rows {
+                gpu.host = domain.strip(&gpu.host).to_owned();
+            }
             rows
         };
         let group_label_value = |index: &usize| {

@@ -15,7 +15,6 @@ use super::listing::{Listing, SortKey, View};
 use super::pager::{Pager, scroll_delta, wrap_text};
 use super::table;
 use super::theme::{BOLD, FAINT, FRAME_SIZE, Theme, frame, title};
-use crate::cli::render::fold::fold_host_names;
 use crate::facts::Problem;
 use crate::model::{HostName, Timestamp};
 use crate::scheduler::placement::Filter;
@@ -439,7 +438,7 @@ impl Screen {
         if let Some(host) = self.listing.selected_host()
             && let Some(row) = self.area.rows().nth(cursor.saturating_sub(self.first_row))
         {
-            table::draw_cursor(host, row, buffer);
+            table::draw_cursor(self.listing.domain().strip(host.name.as_str()), row, buffer);
         }
     }
 
@@ -449,7 +448,8 @@ impl Screen {
             return String::new();
         }
         let Some(host) = self.listing.selected_host() else { return String::new() };
-        Problem::list(host).first().map(|problem| format!("{}  {problem}\n", host.name)).unwrap_or_default()
+        let name = self.listing.domain().strip(host.name.as_str());
+        Problem::list(host).first().map(|problem| format!("{name}  {problem}\n")).unwrap_or_default()
     }
 
     /// The active filters and their error, or nothing if there are none.
@@ -473,7 +473,7 @@ impl Screen {
     }
 
     fn prompt_text(&self) -> String {
-        let list = |names: &[String]| fold_host_names(names.iter().map(String::as_str));
+        let list = |names: &[String]| self.listing.domain().fold(names.iter().map(String::as_str));
         match &self.mode {
             InputMode::Filter if self.listing.view == View::Jobs => {
                 "Type an id, name, user, state or host  Enter keep  Esc clear".to_owned()

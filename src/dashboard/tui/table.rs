@@ -11,6 +11,7 @@ use ratatui::widgets::Widget;
 use super::gpu_bars::GpuBars;
 use super::listing::{Listing, Row, SortKey, View};
 use super::theme::{BOLD, FAINT, GREEN, LOAD_COLOUR, Theme, YELLOW, usage_colour};
+use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::{host_details, units};
 use crate::cli::search;
 use crate::cli::trends::TREND_POINTS;
@@ -117,8 +118,9 @@ impl ColumnContents {
     pub fn new(hosts: &[HostView]) -> Self {
         let max_text_width =
             |text: fn(&HostView) -> String| hosts.iter().map(|host| Span::raw(text(host)).width()).max().unwrap_or(0);
+        let domain = CommonDomain::of(hosts);
         Self {
-            longest_name_len: hosts.iter().map(|host| host.name.as_str().len()).max().unwrap_or(0),
+            longest_name_len: hosts.iter().map(|host| domain.strip(host.name.as_str()).len()).max().unwrap_or(0),
             note_width: max_text_width(note),
             labels_width: max_text_width(labels),
             has_problems: hosts.iter().any(|host| Severity::worst_on_host(host).is_some()),
@@ -230,6 +232,7 @@ pub(super) fn draw(listing: &Listing, now: Timestamp, first_row: usize, area: Re
     let text_area = |y: u16| Rect { x: area.x + margin, y, height: 1, ..area }.intersection(area);
     let width = usize::from(area.width);
     let columns = columns(listing, width);
+    let domain = listing.domain();
     let gpu_texts = listing.rows.iter().map(|row| if let Row::Gpu { text, .. } = row { text.as_str() } else { "" });
     let gpu_bars = GpuBars::new(&listing.gpu_heading, gpu_texts, width.saturating_sub(TAG_MARKER_WIDTH));
 
@@ -252,7 +255,7 @@ pub(super) fn draw(listing: &Listing, now: Timestamp, first_row: usize, area: Re
             }
             Row::Gpu { text, gpu, .. } => gpu_bars.row(text, gpu, theme).render(text_area(y), buffer),
             Row::Host(host) => draw_cells(&columns, text_area(y), buffer, |column, width| {
-                cell(column, &listing.table.hosts[*host], listing, now, width, theme)
+                cell(column, &listing.table.hosts[*host], listing, domain, now, width, theme)
             }),
         }
 
@@ -283,8 +286,8 @@ fn draw_cells(
 }
 
 /// Marks the selected `row`. Only the name is inverted, because an inverted bar would show the opposite.
-pub(super) fn draw_cursor(host: &HostView, row: Rect, buffer: &mut Buffer) {
-    let width = TAG_MARKER_WIDTH + host.name.as_str().len().min(NAME_WIDTH_MAX) + 1;
+pub(super) fn draw_cursor(name: &str, row: Rect, buffer: &mut Buffer) {
+    let width = TAG_MARKER_WIDTH + name.len().min(NAME_WIDTH_MAX) + 1;
     Span::raw(">").render(row, buffer);
     buffer.set_style(Rect { width: width as u16, ..row }.intersection(row), BOLD.reversed());
 }
@@ -335,13 +338,14 @@ fn cell(
     column: Column,
     host: &HostView,
     listing: &Listing,
+    domain: CommonDomain<'_>,
     now: Timestamp,
     width: usize,
     theme: Theme,
 ) -> Line<'static> {
     let is_down = !host.state.is_available();
     match column {
-        Column::Name => Line::raw(host.name.to_string()),
+        Column::Name => Line::raw(domain.strip(host.name.as_str()).to_owned()),
         Column::State => state_cell(host, theme),
         Column::LoadTrend => {
             let loads = listing.trends.get(host.name.as_str()).into_iter().flatten();

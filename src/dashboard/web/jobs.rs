@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::cli::host_query::HostQuery;
 use crate::cli::job_list::JobListCache;
+use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::jobs::{self, JobJson, JobRow, UserTotals};
 use crate::model::job::JobList;
 use crate::model::job_list::JobScope;
@@ -59,7 +60,7 @@ impl JobSource {
 
         let list = self.fetch()?;
         let rows = rows(&list);
-        let mut notices = jobs::notices(&list);
+        let mut notices = jobs::notices(&list, CommonDomain::default());
         if list.hides_names && !show_users {
             notices[0] = "this server hides the names of users and jobs (see peermon serve --people)".to_owned();
         }

@@ -17,7 +17,7 @@ use super::streams::Streams;
 use super::terminal;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::render::fold::fold_host_names;
+use crate::cli::render::fold::fold_with_domains;
 use crate::jobs::frames::{JobEnd, JobRole};
 use crate::jobs::records::{HostProcess, JobRecord};
 use crate::launch::reserve::attempts::Connection;
@@ -153,7 +153,7 @@ fn attempt(
     signals: &SignalRelay,
     observer: &dyn LaunchObserver,
 ) -> io::Result<Attempt> {
-    let names = fold_host_names(connections.iter().map(|connection| connection.host.name.as_str()));
+    let names = fold_with_domains(connections.iter().map(|connection| connection.host.name.as_str()));
     signals.set_job_description(Some(format!("the job on {names}")));
 
     let result = match rank_mode {

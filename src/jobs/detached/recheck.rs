@@ -2,7 +2,7 @@
 
 use super::launch_process::LaunchReport;
 use super::{Submission, precheck};
-use crate::cli::render::fold::fold_host_names;
+use crate::cli::render::fold::CommonDomain;
 use crate::jobs::caller::host_search::{CheckResult, GiveUp, HostSearch};
 use crate::jobs::caller::status::JobStatus;
 use crate::scheduler::dispatch::delays::Obstacle;
@@ -43,8 +43,8 @@ pub(super) fn run(submission: &Submission, mut search: HostSearch<'_>) -> Result
         ..Obstacle::from(&example.status)
     };
 
-    let other_hosts =
-        fold_host_names(hosts.iter().filter(|host| !has_rejected(host.id)).map(|host| host.name.as_str()));
+    let other_hosts = CommonDomain::of(&table.hosts)
+        .fold(hosts.iter().filter(|host| !has_rejected(host.id)).map(|host| host.name.as_str()));
     if example.kind == StartFailure::Rejected && !other_hosts.is_empty() {
         obstacle.cause += &format!("; waiting for {other_hosts}");
     }

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use super::queue::Queue;
 use crate::cli::render::escape_to_one_line;
-use crate::cli::render::fold::fold_host_names;
+use crate::cli::render::fold::fold_with_domains;
 use crate::cli::time::format_rfc3339;
 use crate::jobs::bounded_log;
 use crate::jobs::caller::host_search::SkippedHost;
@@ -71,7 +71,7 @@ fn next_attempts(store: &JobStore, record: &JobRecord) -> Vec<String> {
 /// Why the job does not use some hosts, which may well be free.
 pub(super) fn avoidance_reason(queue: &Queue, id: JobId) -> Option<String> {
     let hosts = skipped_hosts(queue, id);
-    let names = fold_host_names(hosts.iter().map(|host| host.name.as_str()));
+    let names = fold_with_domains(hosts.iter().map(|host| host.name.as_str()));
     Some(format!("avoids {names}: {}", hosts.first()?.cause))
 }
 

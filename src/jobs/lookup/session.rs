@@ -11,6 +11,7 @@ use crate::cli::args::ClientArgs;
 use crate::cli::console::Console;
 use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::render::fold::CommonDomain;
 use crate::cli::settings::{LoadedSettings, client_failure};
 use crate::client::{Client, DaemonSelector, HostTable};
 use crate::jobs::control::concurrency::ask_all;
@@ -237,6 +238,11 @@ impl<'a> JobSession<'a> {
 }
 
 impl JobSnapshot {
+    /// The domain that messages and tables omit.
+    pub fn common_domain(&self) -> CommonDomain<'_> {
+        self.table.as_ref().map(|table| CommonDomain::of(&table.hosts)).unwrap_or_default()
+    }
+
     fn add_loaded_records(&mut self, records: impl IntoIterator<Item = (JobId, Result<StoredJob, RecordError>)>) {
         for (id, result) in records {
             match result {

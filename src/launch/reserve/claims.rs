@@ -8,7 +8,7 @@ use super::{GrantedReservation, HostSelectionRound, ReservationRequester};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
-use crate::cli::render::fold::fold_host_names;
+use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::units::format_mib;
 use crate::client::{Client, HostTable};
 use crate::facts::QueueState;
@@ -142,7 +142,7 @@ impl ReservationRequester {
                 (format!("{} does not answer reservation requests", name(id)), doctor_hint)
             }
             Some((BlockReason::Queued(ahead), id)) if self.wait_limit != WaitLimit::None => {
-                let set_aside_host_names = fold_host_names(self.waiter.set_aside_hosts().map(name));
+                let set_aside_host_names = CommonDomain::of(&table.hosts).fold(self.waiter.set_aside_hosts().map(name));
                 let note = if set_aside_host_names.is_empty() {
                     set_aside_host_names
                 } else {

@@ -59,7 +59,7 @@ impl ReservationRequester {
         }
 
         if matching_hosts.len() >= self.host_count
-            && let Some(limits) = self.describe_exceeded_limits(matching_hosts.into_iter())
+            && let Some(limits) = self.describe_exceeded_limits(table, matching_hosts.into_iter())
         {
             let message_prefix = if capable_host_count == 0 { "no host accepts" } else { "too few hosts accept" };
             return Err(Failure::new(

@@ -436,7 +436,7 @@ impl ReservationRequester {
 
         if lacks_hosts
             && ranking.eligible.len() < self.host_count
-            && let Some(limits) = self.describe_exceeded_limits(ranking.hosts_excluded_by_filters())
+            && let Some(limits) = self.describe_exceeded_limits(table, ranking.hosts_excluded_by_filters())
         {
             failure.message += &format!("\n    {limits}");
         }

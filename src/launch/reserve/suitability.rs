@@ -6,7 +6,7 @@ use super::ReservationRequester;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
-use crate::cli::render::fold::fold_host_names;
+use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::units::{format_duration, format_mib};
 use crate::client::HostTable;
 use crate::facts::SchedulingPolicy;
@@ -37,7 +37,11 @@ impl ReservationRequester {
     }
 
     /// Lists the limits that the request exceeds on `hosts`, each with the hosts that have it.
-    pub(super) fn describe_exceeded_limits<'a>(&self, hosts: impl Iterator<Item = &'a HostView>) -> Option<String> {
+    pub(super) fn describe_exceeded_limits<'a>(
+        &self,
+        table: &HostTable,
+        hosts: impl Iterator<Item = &'a HostView>,
+    ) -> Option<String> {
         let mut limits = BTreeMap::<String, Vec<&str>>::new();
         for host in hosts {
             if let Some(limit) = self.exceeded_limit(host) {
@@ -45,8 +49,9 @@ impl ReservationRequester {
             }
         }
 
+        let domain = CommonDomain::of(&table.hosts);
         let describe =
-            |(limit, names): (&String, &Vec<&str>)| format!("{limit} on {}", fold_host_names(names.iter().copied()));
+            |(limit, names): (&String, &Vec<&str>)| format!("{limit} on {}", domain.fold(names.iter().copied()));
         let mut parts: Vec<String> = limits.iter().take(LIMITS_SHOWN_MAX).map(describe).collect();
         if limits.len() > LIMITS_SHOWN_MAX {
             parts.push("other hosts have similar limits".to_owned());
@@ -94,7 +99,7 @@ impl ReservationRequester {
 
         if !self.has_reported_older_hosts {
             self.has_reported_older_hosts = true;
-            let names = fold_host_names(older_hosts.map(|host| host.name.as_str()));
+            let names = CommonDomain::of(&table.hosts).fold(older_hosts.map(|host| host.name.as_str()));
             console.info(format_args!("skipping {names}: an older version of peermon cannot honour {options}"));
         }
         ranking.exclude(

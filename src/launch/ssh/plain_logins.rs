@@ -12,7 +12,7 @@ use super::effective::EffectiveConfig;
 use super::known_hosts::{self, KeyRole, KnownHosts};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::render::fold::fold_host_names;
+use crate::cli::render::fold::fold_with_domains;
 
 /// The settings that decide where a login leads.
 const ROUTE_KEYWORDS: [&str; 4] = ["user", "port", "proxyjump", "proxycommand"];
@@ -72,7 +72,7 @@ impl<'a> PlainLogins<'a> {
         }
 
         for (file, (lines, names)) in additions {
-            let names = fold_host_names(names);
+            let names = fold_with_domains(names);
             let path = file.display();
             if !file.starts_with(directory) {
                 let message = format!("{path} has the keys of {names} only under their full names");
@@ -135,7 +135,7 @@ impl<'a> PlainLogins<'a> {
             console.warn(format_args!(
                 "your ssh settings for {} will not apply, because the launcher reaches {name} as {destination}; in \
                  ~/.ssh/config, give each host a block with its short name, 'HostName ADDRESS' and 'HostKeyAlias NAME'",
-                fold_host_names(affected.iter().map(|host| host.name))
+                fold_with_domains(affected.iter().map(|host| host.name))
             ));
         }
     }

@@ -9,7 +9,7 @@ use crate::cli::console::Console;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
-use crate::cli::render::fold::fold_host_names;
+use crate::cli::render::fold::{fold_host_names, fold_with_domains};
 use crate::client::HostTable;
 use crate::launch::ssh::effective::EffectiveConfig;
 use crate::launch::ssh::known_hosts::{self, KeyRole, KnownHosts, KnownHostsEntry};
@@ -58,7 +58,7 @@ pub(crate) fn print_known_hosts_lines(
     if !certificate_only_hosts.is_empty() {
         console.info(format_args!(
             "the host certificates of {} must list '{alias}' as a principal",
-            fold_host_names(certificate_only_hosts)
+            fold_with_domains(certificate_only_hosts)
         ));
     }
 
@@ -66,7 +66,7 @@ pub(crate) fn print_known_hosts_lines(
         return Ok(Exit::Success);
     }
     let hint = "verify each key by running 'ssh HOST' on the gateway, or add --exclude here and to 'ssh-config print'";
-    Err(Failure::new(exit, format_args!("no trusted host key for {}", fold_host_names(hosts_without_keys)), hint))
+    Err(Failure::new(exit, format_args!("no trusted host key for {}", fold_with_domains(hosts_without_keys)), hint))
 }
 
 /// The hosts that `connect` could choose now or later, with their ssh configuration.
