@@ -334,7 +334,7 @@ fn sparkline_includes_io_wait() {
     assert_eq!(trends["blocked"][10], 500, "{trends}");
 
     let Some(pane) = Pane::open(140, 10, &daemon.socket(), "") else { return };
-    pane.wait_for_screen("a full sparkline", |lines| screen_contains(lines, &"█".repeat(15)));
+    pane.wait_for_screen("a full sparkline", |lines| screen_contains(lines, &"▅".repeat(15)));
 }
 
 #[test]
