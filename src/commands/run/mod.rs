@@ -171,7 +171,8 @@ pub(super) fn launch_detached() -> io::Result<()> {
     let shortfall = detached.submission.local_context.as_ref().and_then(ProcessContext::adopt);
     let console = Console::new("peermon run");
     let mut signals = SignalRelay::default();
-    let result = parse_saved_arguments(&detached.submission.arguments).map_err(GiveUp::from).and_then(|args| {
+    let result = parse_saved_arguments(&detached.submission.arguments).map_err(GiveUp::from).and_then(|mut args| {
+        args.job.client.port = args.job.client.port.or_else(|| detached.submission.private_network_port());
         let (mut plan, launcher) = prepare_run(&args, &console)?;
         plan.prints_host_name = args.job.verbose || console.is_stderr_terminal();
         plan.context.local_shortfall = shortfall;

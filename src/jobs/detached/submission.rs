@@ -12,6 +12,8 @@ use std::{env, fs};
 use serde::{Deserialize, Serialize};
 
 use crate::client::{DaemonLocation, DaemonSelector};
+use crate::config::values::Port;
+use crate::config::{Environment, deployment};
 use crate::jobs::caller::environment::matches_variable_list;
 use crate::jobs::caller::plan::JobPlan;
 use crate::jobs::frames::{self, ProcessSettings};
@@ -19,6 +21,7 @@ use crate::jobs::records::{JobRecord, JobStore, rerun_id};
 use crate::launch::ssh::handover::peermon_executable;
 use crate::launch::ssh::unattended::{AGENT_VAR, SshAgentState};
 use crate::model::job::{JobId, JobRequest};
+use crate::os::fs::nfs;
 use crate::os::kerberos::KerberosTicket;
 use crate::os::process::background::{BACKGROUND_MARKER_VAR, RESERVATION_VAR};
 use crate::os::process::context::ProcessContext;
@@ -163,6 +166,18 @@ impl Submission {
             context.copy_limits_and_priority(original);
         }
         self.record.id
+    }
+
+    /// The client port of the user's `net up` network, if the job was submitted to it. Commands choose that network by
+    /// themselves only while its daemon runs.
+    pub fn private_network_port(&self) -> Option<Port> {
+        let DaemonSelector::OfPort(port) = self.daemon.selector()? else { return None };
+        let environment = Environment::of_process();
+        if port == Port::CLIENT || !nfs::exists(&deployment::deployment_dir(&environment)?) {
+            return None;
+        }
+        // After a reboot, only the machine that ran `net up` knows the network's port.
+        deployment::client_port(&environment).is_none_or(|current| current == port).then_some(port)
     }
 
     pub(super) fn store(&self) -> JobStore {

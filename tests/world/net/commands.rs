@@ -1,6 +1,7 @@
 //! Other commands on a network that `peermon net up` created.
 
 use super::ssh_lab::{Homes, SshLab};
+use crate::support::wait::{ensure, eventually};
 
 const EXECUTABLE: &str = ".local/share/peermon/net/bin/peermon";
 
@@ -109,4 +110,28 @@ fn doctor_warns_about_unusable_state_directory() {
     let dir = format!("{state}/peermon/node1");
     lab.stdout_on(1, &format!("chmod u+w {dir} && mount --bind {dir} {dir} && mount -o remount,bind,ro {dir}"));
     check("is read-only", "read-write");
+}
+
+#[test]
+fn job_resumed_before_net_up_runs() {
+    // With separate homes, node1 does not know the network's port while its daemon is stopped.
+    let Some(lab) = SshLab::new(1, Homes::Separate) else { return };
+    let on_node1 = |line: &str| lab.run_as("ada", &format!("ssh node1 '{EXECUTABLE} {line}'"));
+    lab.stdout_as("ada", "peermon net up node1");
+    assert_eq!(on_node1("drain").code, Some(0));
+    let id = on_node1("run --detach -- true").stdout;
+    let id = id.trim();
+
+    // This is what a reboot leaves.
+    lab.stdout_on(1, "while pids=$(pgrep -u ada -f ' hold '); do kill -KILL $pids; sleep 0.1; done");
+    lab.stdout_as("ada", "peermon net down");
+    let messages = format!("/home/ada/.local/state/peermon/jobs/{id}/messages");
+    lab.stdout_on(1, &format!("rm -f {messages}"));
+
+    assert!(on_node1("jobs").stderr.contains("resumed 1 stalled job"));
+    eventually(|| ensure(lab.run_on(1, &format!("cat {messages}")).stdout.contains("daemon"), "no launch is waiting"));
+    lab.stdout_as("ada", "peermon net up");
+    assert_eq!(on_node1("undrain").code, Some(0));
+    let outcome = on_node1(&format!("wait --timeout 40 {id}"));
+    assert_eq!(outcome.code, Some(0), "{outcome:?}");
 }
