@@ -109,7 +109,9 @@ fn execute(
     };
 
     if should_name_host {
-        if is_watched && launcher.chooses_by_rank() && has_other_host && last_host::is_repeated(environment, &host) {
+        let could_use_other_host = launcher.chooses_by_rank() && has_other_host;
+        let is_interactive = session_kind(args) == SessionKind::Interactive;
+        if is_watched && is_interactive && could_use_other_host && last_host::is_repeated(environment, &host) {
             console.info(format_args!("if {0} refuses your login, add --exclude {0}", host.name));
         }
         console.info(format_args!("connecting to {}", host.name));

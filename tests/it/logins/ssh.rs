@@ -570,7 +570,7 @@ fn repeated_login_moves_within_its_tie() {
         assert_eq!(second.stdout != first.stdout, should_move, "{arguments}: {second:?}");
         assert_eq!(second.stderr.contains("just tried"), should_move, "{arguments}: {second:?}");
         assert!(second.stdout.contains("node1") || second.stdout.contains("node4"), "{arguments}: {second:?}");
-        assert!(third.stderr.contains("add --exclude"), "{arguments}: {third:?}");
+        assert_eq!(third.stderr.contains("add --exclude"), arguments != "-- make", "{arguments}: {third:?}");
     }
 }
 
