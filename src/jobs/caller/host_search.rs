@@ -24,6 +24,7 @@ use crate::launch::local::Access;
 use crate::launch::reserve::ReservationRequester;
 use crate::launch::reserve::attempts::{Attempts, Connection};
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
+use crate::launch::ssh::login_error::is_unknown_host_key;
 use crate::launch::ssh::refusals;
 use crate::model::job::JobState;
 use crate::model::{HostView, NodeId};
@@ -426,7 +427,7 @@ impl<'a> HostSearch<'a> {
         if failure == Some(StartFailure::UnknownUser) && self.was_account_known() {
             return false;
         }
-        if failure == Some(StartFailure::Refused) {
+        if failure.is_some_and(StartFailure::needs_user) {
             self.record_login(host, true);
         }
         self.give_up_local_login();
@@ -497,7 +498,7 @@ impl<'a> HostSearch<'a> {
         }
 
         let was_refused =
-            matches!(kind, StartFailure::Refused | StartFailure::Disconnected | StartFailure::DisconnectedBehindProxy);
+            kind.needs_user() || matches!(kind, StartFailure::Disconnected | StartFailure::DisconnectedBehindProxy);
         if was_refused
             && step != NextStep::Wait
             && let Some(failure) = &status.failure
@@ -543,7 +544,9 @@ impl<'a> HostSearch<'a> {
 
     /// Reports a host's first failure, and the one that excludes it for good.
     fn leave_host(&mut self, host: NodeId, step: NextStep, failure: Failure) {
-        if step == NextStep::Exclude || !self.attempts.failures().contains_key(&host) {
+        if is_unknown_host_key(&failure) {
+            self.plan.warn_once(&failure.hint);
+        } else if step == NextStep::Exclude || !self.attempts.failures().contains_key(&host) {
             let next = if step == NextStep::Wait { "trying again" } else { "looking for another host" };
             self.plan.console.warn(format_args!("{}; {next}", failure.message));
         }
@@ -566,9 +569,8 @@ impl<'a> HostSearch<'a> {
             refusals.retain(|(id, _)| !reply.table.hosts.iter().any(|host| host.id == *id && is_irrelevant(host)));
         }
         for (host, failure) in &refusals {
-            if self.attempts.policy.next_step(*host, StartFailure::Refused, true) == NextStep::Fail
-                && !self.limit_to_local_host()
-            {
+            let kind = if is_unknown_host_key(failure) { StartFailure::UnknownHostKey } else { StartFailure::Refused };
+            if self.attempts.policy.next_step(*host, kind, true) == NextStep::Fail && !self.limit_to_local_host() {
                 return Err(GiveUp::LoginFailed(JobStatus { code: EXIT_SSH_FAILED, failure: Some(failure.clone()) }));
             }
             self.exclude_host(*host, failure.clone(), EXIT_SSH_FAILED);

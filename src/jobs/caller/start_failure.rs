@@ -10,12 +10,13 @@ impl StartFailure {
     /// Returns `None` if the command may have started, or the job was stopped on purpose.
     pub(crate) fn of(outcome: &JobOutcome) -> Option<Self> {
         Some(match outcome {
-            JobOutcome::NotConnected { code: Some(EXIT_SSH_FAILED), error, .. } => match error {
+            JobOutcome::NotConnected { code: Some(EXIT_SSH_FAILED), error, was_ssh_prompt_allowed } => match error {
                 LoginError::Network(_) => Self::Temporary,
                 LoginError::Lookup(line) if line.starts_with(UNKNOWN_USER_MESSAGE) => Self::UnknownUser,
                 LoginError::Lookup(_) => Self::UnknownHost,
                 LoginError::Closed => Self::Disconnected,
                 LoginError::ClosedBehindProxy => Self::DisconnectedBehindProxy,
+                LoginError::UnknownHostKey if !was_ssh_prompt_allowed => Self::UnknownHostKey,
                 _ => Self::Refused,
             },
             // ssh was killed.

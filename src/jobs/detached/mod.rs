@@ -38,6 +38,7 @@ use crate::cli::exit::Failure;
 use crate::cli::render::units::format_duration;
 use crate::config::Environment;
 use crate::launch::ssh::credentials::Credentials;
+use crate::launch::ssh::login_error::is_unknown_host_key;
 use crate::model::job::JobId;
 use logins::LoginHistory;
 use queue::{Queue, QueueListing, RELAUNCH_SIGNAL};
@@ -212,8 +213,12 @@ fn retry_refused_logins(queue: &Queue, listing: &QueueListing, console: &Console
 
     let has_waiting_jobs = !listing.waiting.is_empty();
     if has_waiting_jobs && (is_refused || should_retry) {
-        for failure in &refusals {
+        let (unknown_keys, others): (Vec<_>, Vec<_>) = refusals.into_iter().partition(is_unknown_host_key);
+        for failure in &others {
             warn("waiting jobs have been avoiding a host", failure, console);
+        }
+        if let Some(example) = unknown_keys.first() {
+            warn("waiting jobs have been avoiding all hosts with unknown keys", example, console);
         }
     }
     if let Some(pause) = pause

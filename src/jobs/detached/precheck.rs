@@ -6,6 +6,7 @@ use std::path::Path;
 use super::logins::{LoginHistory, LoginKey};
 use super::queue::Queue;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::render::fold::fold_host_names;
 use crate::client::HostTable;
 use crate::jobs::caller::foreground::NoopLaunchObserver;
 use crate::jobs::caller::host_search::{CheckResult, FailedHost, GiveUp, HostSearch};
@@ -18,6 +19,7 @@ use crate::launch::launcher::Launcher;
 use crate::launch::local::Access;
 use crate::launch::reserve::ReservationRequester;
 use crate::launch::ssh::credentials::Credentials;
+use crate::launch::ssh::login_error::is_unknown_host_key;
 use crate::launch::ssh::unattended::{AGENT_VAR, SshAgentState};
 use crate::model::{HostView, NodeId};
 use crate::scheduler::dispatch::start_policy::{FAILED_LOGINS_MAX, NextStep, StartFailure, StartMode};
@@ -66,10 +68,13 @@ pub(super) fn check(
     }
 
     let current_key = || LoginKey::new(&record.ssh, &Credentials::current(false), false);
-    let refusals = history.recently_refused_logins(&current_key());
-    let earlier_refusal = skip_refusing_hosts(&mut hosts, refusals, &search.launcher);
+    let mut refusals = history.recently_refused_logins(&current_key());
+    refusals.retain(|(id, _)| !search.launcher.is_direct(*id));
+    let mut unknown_hosts = skip_unknown_hosts(&mut hosts, &refusals);
+    let earlier_refusal = skip_refusing_hosts(&mut hosts, &refusals, &search.launcher);
     if hosts.is_empty() {
-        return Ok(earlier_refusal.unwrap_or(PrecheckOutcome::Unattended));
+        let unknown_key = unknown_hosts.into_iter().next().map(PrecheckOutcome::NeedsInteractiveLogin);
+        return Ok(earlier_refusal.or(unknown_key).unwrap_or(PrecheckOutcome::Unattended));
     }
 
     // If the best host fails, the busy ones are the most likely to work.
@@ -85,9 +90,12 @@ pub(super) fn check(
 
     // ssh may have added a host key.
     let key = current_key();
-    for FailedHost { host, status, .. } in failed_hosts.iter().filter(|failed| failed.kind == StartFailure::Refused) {
+    for FailedHost { host, kind, status, .. } in failed_hosts.iter().filter(|failed| failed.kind.needs_user()) {
         if let Some(failure) = &status.failure {
             history.record_refusal(&key, host.id, failure);
+        }
+        if *kind == StartFailure::UnknownHostKey {
+            unknown_hosts.push(host.name.to_string());
         }
     }
 
@@ -99,6 +107,10 @@ pub(super) fn check(
 
     let is_direct = search.launcher.is_direct(host.id);
     warn_about_failed_hosts(&failed_hosts, is_direct, plan);
+    if !unknown_hosts.is_empty() {
+        let names = fold_host_names(unknown_hosts.iter().map(String::as_str));
+        plan.warn_once(format_args!("skipping hosts with unknown keys: {names}; run 'peermon ssh-config prepare'"));
+    }
     if !is_direct {
         history.forget_refusal(&key, host.id);
         history.record_accepted_login(&key, host.id);
@@ -148,13 +160,19 @@ impl CheckKey {
     }
 }
 
+/// Removes the hosts whose keys were recently found to be unknown, and returns their names.
+fn skip_unknown_hosts(hosts: &mut Vec<&HostView>, refusals: &[(NodeId, Failure)]) -> Vec<String> {
+    let is_unknown =
+        |host: &HostView| refusals.iter().any(|(id, failure)| *id == host.id && is_unknown_host_key(failure));
+    hosts.extract_if(.., |host| is_unknown(host)).map(|host| host.name.to_string()).collect()
+}
+
 /// Keeps the hosts that are worth a login. Returns the outcome that a recent refusal implies, if there was one.
 fn skip_refusing_hosts(
     hosts: &mut Vec<&HostView>,
-    mut refusals: Vec<(NodeId, Failure)>,
+    refusals: &[(NodeId, Failure)],
     launcher: &Launcher<'_>,
 ) -> Option<PrecheckOutcome> {
-    refusals.retain(|(id, _)| !launcher.is_direct(*id));
     let refusing_hosts: Vec<_> = hosts.extract_if(.., |host| refusals.iter().any(|(id, _)| *id == host.id)).collect();
 
     hosts.retain(|host| host.is_available());
@@ -199,7 +217,7 @@ fn judge_failures(
     host_count: usize,
     search: &HostSearch<'_>,
 ) -> Result<PrecheckOutcome, Failure> {
-    if let Some(failed) = failed_hosts.iter().find(|failed| failed.kind == StartFailure::Refused) {
+    if let Some(failed) = failed_hosts.iter().find(|failed| failed.kind.needs_user()) {
         return Ok(PrecheckOutcome::NeedsInteractiveLogin(failed.host.name.to_string()));
     }
     for FailedHost { kind, status, .. } in failed_hosts {

@@ -3,6 +3,7 @@
 use std::env;
 use std::os::unix::net::UnixStream;
 
+use crate::cli::exit::Failure;
 use crate::os::kerberos;
 
 /// sshd's reason for disconnecting a client that has offered more keys than `MaxAuthTries` allows.
@@ -50,6 +51,13 @@ pub(crate) const UNKNOWN_USER_MESSAGE: &str = "No user exists for uid";
 /// How ssh begins to say that it cannot look up the caller or the host.
 const LOOKUP_ERROR_PREFIXES: [&str; 2] = [UNKNOWN_USER_MESSAGE, "ssh: Could not resolve hostname"];
 
+const UNKNOWN_HOST_KEY_HINT: &str = "is not known; run 'peermon ssh-config prepare' once to record all hosts' keys";
+
+/// Whether the cause of `failure` is [`LoginError::UnknownHostKey`]. A queue stores only the text of a failed login.
+pub(crate) fn is_unknown_host_key(failure: &Failure) -> bool {
+    failure.hint.ends_with(UNKNOWN_HOST_KEY_HINT)
+}
+
 /// The cause of a failed login.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LoginError {
@@ -77,7 +85,7 @@ impl LoginError {
         let lookup_error_line =
             messages.lines().find(|line| LOOKUP_ERROR_PREFIXES.iter().any(|prefix| line.starts_with(prefix)));
 
-        if contains("IDENTIFICATION HAS CHANGED") || contains("REVOKED HOST KEY") {
+        if contains("IDENTIFICATION HAS CHANGED") || contains("REVOKED HOST KEY") || contains("revoked by file") {
             Self::ChangedHostKey
         } else if contains("Host key verification failed") {
             Self::UnknownHostKey
@@ -109,9 +117,7 @@ impl LoginError {
         }
 
         match self {
-            Self::UnknownHostKey => {
-                format!("the host key of {host} is not known; {prepare_command_hint} once to record all hosts' keys")
-            }
+            Self::UnknownHostKey => format!("the host key of {host} {UNKNOWN_HOST_KEY_HINT}"),
             Self::ChangedHostKey => {
                 format!("the host key of {host} has changed; ask the administrator, then run 'ssh-keygen -R {host}'")
             }

@@ -25,6 +25,7 @@ impl CheckRound {
 
         match policy.mode() {
             StartMode::Queued => true,
+            _ if matches!(cause, Some((StartFailure::UnknownHostKey, _))) => true,
             // A user who logs in with a password would be refused by every host.
             StartMode::Foreground if policy.has_login_failed(host) => false,
             // Only a cause that repeats points to the job and not to the hosts.
@@ -40,7 +41,7 @@ impl CheckRound {
 /// That always holds for a queued job. For others it holds only if the host has rejected the job or refused the login.
 /// Other failures may be specific to the check, which cannot prompt, and which an older peermon cannot answer.
 pub(crate) fn applies_to_job(mode: StartMode, failure: StartFailure) -> bool {
-    mode == StartMode::Queued || matches!(failure, StartFailure::Rejected | StartFailure::Refused)
+    mode == StartMode::Queued || failure == StartFailure::Rejected || failure.needs_user()
 }
 
 #[cfg(test)]

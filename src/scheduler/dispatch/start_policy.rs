@@ -61,6 +61,8 @@ pub enum StartFailure {
     UnknownHost,
     /// The login was refused. Repeating it there could get the caller's host banned.
     Refused,
+    /// ssh does not know the host's key, and could not ask the user. It sent no credentials, so this counts towards no limit.
+    UnknownHostKey,
     LoginHung,
     /// The host's daemon did not hold the grant.
     NotHeld,
@@ -72,6 +74,13 @@ pub enum StartFailure {
     Rejected,
     /// The user's recent jobs have failed on the host, which declines more for this long.
     FailingHost(Duration, Blame),
+}
+
+impl StartFailure {
+    /// Whether the login will keep failing until the user does something.
+    pub fn needs_user(self) -> bool {
+        matches!(self, Self::Refused | Self::UnknownHostKey)
+    }
 }
 
 /// What is trying to start the job.
@@ -116,6 +125,7 @@ pub struct StartPolicy {
 #[derive(Clone, Copy, Debug, Default)]
 struct HostFailures {
     has_login_failed: bool,
+    is_key_unknown: bool,
     has_failed_previous_attempt: bool,
     disconnects: u32,
     hold_failures: u32,
@@ -179,11 +189,13 @@ impl StartPolicy {
                 | StartFailure::DisconnectedBehindProxy
                 | StartFailure::UnknownUser
                 | StartFailure::UnknownHost
+                | StartFailure::UnknownHostKey
                 | StartFailure::Refused,
                 _,
             )
             | (StartFailure::LoginHung, StartMode::Foreground) => {
                 counts.has_login_failed = true;
+                counts.is_key_unknown = failure == StartFailure::UnknownHostKey;
                 if self.has_too_many_failed_logins() { NextStep::Fail } else { NextStep::Exclude }
             }
             (StartFailure::NoPeermon, StartMode::Foreground) => {
@@ -264,7 +276,7 @@ impl StartPolicy {
 
     pub fn has_too_many_failed_logins(&self) -> bool {
         let limit = if self.mode == StartMode::Submission { SUBMISSION_FAILED_LOGINS_MAX } else { FAILED_LOGINS_MAX };
-        self.hosts.values().filter(|host| host.has_login_failed).count() >= limit
+        self.hosts.values().filter(|host| host.has_login_failed && !host.is_key_unknown).count() >= limit
     }
 
     /// Whether a check of `host` could show anything new.
@@ -276,7 +288,7 @@ impl StartPolicy {
     pub fn gives_up_local_login(&self, failure: StartFailure, can_prompt: bool) -> bool {
         match failure {
             // The user is present, and can type a password.
-            StartFailure::Refused => !(self.mode == StartMode::Submission && can_prompt),
+            StartFailure::Refused | StartFailure::UnknownHostKey => !(self.mode == StartMode::Submission && can_prompt),
             // sshd may only be busy.
             StartFailure::Disconnected => false,
             _ => true,

@@ -113,3 +113,17 @@ fn jobs_start_in_order_after_drain() {
         assert_eq!(fs::read_to_string(cluster.directory.path().join(format!("order{round}"))).unwrap(), "12345");
     }
 }
+
+#[test]
+fn unknown_host_keys_do_not_stall_the_queue() {
+    let cluster = Cluster::start(&[1, 1, 1, 1, 1]);
+    for host in &cluster.hosts[..4] {
+        host.sandbox.write_script("sshd", "echo 'Host key verification failed.' >&2; exit 255");
+    }
+
+    let ids = [(); 3].map(|()| submit(&cluster, "--gpu 1 --retries 1", AWAIT_FINISH));
+    fs::write(cluster.directory.path().join("finish"), "").unwrap();
+    for id in ids {
+        eventually(|| ensure(job(&cluster, &id)["state"] == "done", "the job has not run"));
+    }
+}

@@ -99,7 +99,7 @@ set_load 4 30
 eventually has_hosts 1 --where 'load > 20'
 peermon ssh-config install
 start_sshd 3 -o PubkeyAuthentication=no
-for attempt in first second; do exits 255 '' script -qec 'smarterSSH -- true' $attempt; done
+for attempt in first second; do exits 255 '' script -qec 'smarterSSH -t -- true' $attempt; done
 same "$(grep -l -- '--exclude node3' first second)" second
 reaches() { same "$(ssh lab printenv HOST_NUMBER) $(smarterSSH -- printenv HOST_NUMBER)" "$1 $1"; }
 exits 0 'node3' peermon run -- true
@@ -289,4 +289,84 @@ same "$(ssh -G lab | grep '^hostname ')" "hostname $NET.3"
 sed -i 's/ProxyJump gate/ProxyJump node3/' ~/.ssh/config
 same "$(ssh lab printenv HOST_NUMBER)" 3
 "#);
+}
+
+/// Five idle hosts with unknown keys, and the busier node8 with a known one. The files in `~/.ssh` do not change.
+const UNKNOWN_KEYS_LAB: &str = r#"
+start_lab 1 1 1 1 1 1
+set_load 8 30
+eventually has_hosts 1 --where 'load > 20'
+echo "node8 $(host_key 8)" >~/.ssh/known_hosts
+attempts() { cat "$LAB_DIR"/sshd-[3-7].log | grep -c preauth; }
+"#;
+
+#[test]
+fn sweep_skips_unknown_host_keys() {
+    run(&format!(
+        "{UNKNOWN_KEYS_LAB}{}",
+        r#"
+for number in 1 2 3 4 5 6; do peermon run --detach --gpu 1 -- ./train 0.3; done 2>warnings
+grep -q "unknown keys: node.*ssh-config prepare" warnings
+omits 'waits until' cat warnings
+eventually awk 'END { exit NR != 6 }' runs
+same "$(cut -d. -f1 runs | sort -u)" 8
+
+# The refusals are remembered.
+before=$(attempts)
+for number in 1 2; do peermon run --detach --gpu 1 -- ./train 0.3; done
+eventually awk 'END { exit NR != 8 }' runs
+same "$(attempts)" "$before"
+
+# Without a prompt, jobs in the foreground and workers skip them too.
+exits 0 'ssh-config prepare' peermon run -- true
+peermon workers -n 1 -- sh -c 'touch worked; sleep 600' &
+eventually test -e worked
+kill $!
+
+peermon ssh-config prepare --yes
+id=$(peermon run --detach --retries 1 --exclude node8 -- true)
+peermon wait --timeout 50 "$id"
+"#
+    ));
+}
+
+#[test]
+fn queue_stalls_if_no_host_key_is_known() {
+    run(&format!(
+        "{UNKNOWN_KEYS_LAB}{}",
+        r#"
+# Each host is tried by the check, and by the first attended launch, which could have used a shared connection.
+for number in 1 2; do exits 255 'ssh-config prepare' peermon run --detach --exclude node8 -- true; done
+same "$(attempts)" 10
+
+peermon drain -p 8 >/dev/null
+eventually has_hosts 5
+id=$(peermon run --detach --where 'name == node8' -- true)
+: >~/.ssh/known_hosts
+peermon undrain -p 8
+eventually grep -rqs 'host key of node8 is not known' ~/.local/state/peermon/jobs/queue --include "$id.reason"
+peermon ssh-config prepare --yes
+peermon wait --timeout 50 "$id"
+"#
+    ));
+}
+
+#[test]
+fn changed_or_declined_host_keys_count() {
+    run(&format!(
+        "{UNKNOWN_KEYS_LAB}{}",
+        r#"
+: >~/.ssh/config
+SSH_ASKPASS_REQUIRE=force SSH_ASKPASS=false exits 255 'is not known' peermon run -- true
+same "$(attempts)" 3
+
+cat "$LAB_DIR"/[3-7]/key.pub >revoked
+exits 255 'has changed' peermon run -o "RevokedHostKeys \"$PWD/revoked\"" -- true
+same "$(attempts)" 6
+
+echo "node3,node4,node5,node6,node7 $(host_key 8)" >>~/.ssh/known_hosts
+exits 255 'has changed' peermon run -- true
+same "$(attempts)" 9
+"#
+    ));
 }
