@@ -5,6 +5,7 @@ mod choice;
 mod gpus;
 pub(super) mod names;
 mod network;
+mod overwrite;
 
 use std::io;
 use std::path::Path;
@@ -116,6 +117,9 @@ fn describe_job(args: &MpigenArgs, query: &mut HostQuery) -> Result<Job, Failure
     if args.print_include && (output_path(args).is_none() || !format.traits().needs_gpu_selection) {
         let message = "--print-include requires --format deepspeed and a HOSTFILE other than stdout";
         return Err(Failure::new(Exit::Usage, message, ""));
+    }
+    if let Some(path) = output_path(args) {
+        overwrite::reject_program(path)?;
     }
 
     if slots == SlotsPerHost::PerFreeGpu {

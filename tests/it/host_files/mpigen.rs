@@ -378,3 +378,32 @@ fn host_file_can_be_written_to_inherited_descriptor() {
         assert_eq!((outcome.stdout, outcome.code), (expected, Some(0)), "{script}: {}", outcome.stderr);
     }
 }
+
+#[test]
+fn program_is_not_replaced() {
+    let daemon = FakeDaemon::with_hosts(lab());
+    let sandbox = Sandbox::new();
+    let path = |name: &str| sandbox.home.path().join(name);
+    symlink("job", path("link")).unwrap();
+    for (name, text) in
+        [("sim.py", "print(1)\n"), ("job", "#!/bin/sh\n"), ("link", "#!/bin/sh\n"), ("a.out", "\x7fELF")]
+    {
+        fs::write(path(name), text).unwrap();
+        check_failure(
+            &sandbox.run_against(&daemon, &format!("mpigen -n 2 {name}")),
+            2,
+            "looks like a program",
+            "'hosts'",
+        );
+        assert_eq!(fs::read_to_string(path(name)).unwrap(), text);
+    }
+
+    for (name, text) in [("hosts", "# old\nnode9\n"), ("empty", "")] {
+        fs::write(path(name), text).unwrap();
+        fs::set_permissions(path(name), Permissions::from_mode(0o755)).unwrap();
+    }
+    for name in ["hosts", "empty", "new.py"] {
+        sandbox.run_against(&daemon, &format!("mpigen {name}")).expect_success();
+        assert_eq!(fs::read_to_string(path(name)).unwrap(), with_addresses("node1\n"));
+    }
+}
