@@ -1,8 +1,8 @@
 //! The shell or command of `smarterSSH` when the best host is this one.
 
 use std::convert::Infallible;
-use std::ffi::OsStr;
-use std::fs::File;
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
@@ -29,6 +29,7 @@ const DISPLAY_VARS: [&str; 5] = ["TERM", "COLORTERM", "DISPLAY", "WAYLAND_DISPLA
 pub(super) fn run(command_line: &OsStr, has_terminal: bool, daemon: &DaemonSelector) -> io::Result<Infallible> {
     let mut command = login::hold_command(daemon);
     command.envs(DISPLAY_VARS.into_iter().filter_map(|name| Some((name, env::var_os(name)?))));
+    command.envs(site_variables());
     if !has_terminal {
         command.arg("--new-session");
     }
@@ -38,6 +39,18 @@ pub(super) fn run(command_line: &OsStr, has_terminal: bool, daemon: &DaemonSelec
         return Err(command.exec());
     }
     process::exit(run_through_pipes(&mut command)?)
+}
+
+/// The caller's values of the variables in `/etc/environment`, which PAM gives to every login through sshd.
+fn site_variables() -> Vec<(String, OsString)> {
+    let bytes = fs::read("/etc/environment").unwrap_or_default();
+    String::from_utf8_lossy(&bytes).lines().filter_map(caller_variable).collect()
+}
+
+/// The caller's variable that `line` assigns, as in `NAME=VALUE` or `export NAME=VALUE`.
+fn caller_variable(line: &str) -> Option<(String, OsString)> {
+    let (name, _) = line.trim_start().trim_start_matches("export ").split_once('=')?;
+    Some((name.to_owned(), env::var_os(name)?))
 }
 
 fn run_through_pipes(command: &mut Command) -> io::Result<i32> {

@@ -59,3 +59,8 @@ fn missing_context_is_reported() {
 fn logs_repeat_nothing() {
     run("logs_repeat_nothing");
 }
+
+#[test]
+fn login_keeps_site_variables() {
+    run("login_keeps_site_variables");
+}

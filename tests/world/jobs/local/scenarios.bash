@@ -256,3 +256,13 @@ logs_repeat_nothing() {
         pm logs -n 3 "$id" | cmp - <(tail -n 3 bar.$other)
     done
 }
+
+login_keeps_site_variables() {
+    start_ada_network 1
+    printf '%s\n' 'https_proxy="http://proxy"' ' export SITE=lab' '#OFF=1' 'ROCR_VISIBLE_DEVICES=' >/etc/environment
+    export https_proxy=http://proxy SITE=lab OFF=1 OWN=1 ROCR_VISIBLE_DEVICES=
+    prints local pm ssh -- "$TRANSPORT"
+    prints 'http://proxy lab' pm ssh -- 'echo $https_proxy $SITE $OFF $OWN'
+    prints 0 pm ssh --gpu 1 -- printenv ROCR_VISIBLE_DEVICES
+    prints '' pm run --export minimal -- sh -c 'echo $SITE'
+}
