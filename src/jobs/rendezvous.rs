@@ -86,7 +86,7 @@ fn has_explicit_master_address(command: &Command) -> bool {
 /// Points gloo and NCCL to the interface that has `address`, unless the caller or this host has chosen one.
 pub(super) fn set_network_interface_env(command: &mut Command, address: IpAddr, warn: impl Fn(&str)) {
     let is_match = |local: IpAddr| local == address || local.is_loopback() && address.is_loopback();
-    let local = addresses::local_addresses().into_iter().find(|local| is_match(local.address));
+    let local = addresses::find_local_address(is_match);
 
     // Without the `=`, NCCL takes eth1 as a prefix that also matches eth10.
     for (name, prefix, is_chosen) in [

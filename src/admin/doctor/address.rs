@@ -81,8 +81,7 @@ pub(crate) fn check_address(input: &DoctorInput, config_files: &ConfigFiles) -> 
         (Err(_), Ok(settings)) => settings.advertise.filter(IpAddr::is_loopback),
         (Err(_), Err(_)) => None,
     };
-    let local_addresses = addresses::local_addresses();
-    let interface = local_addresses.iter().find(|local| local.address == address).cloned();
+    let interface = addresses::find_local_address(|local| local == address);
     let allowed_networks = config_files.valid_ips.as_ref().ok().map(|(list, _)| list);
 
     let address_info = AdvertisedAddressInfo {

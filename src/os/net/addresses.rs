@@ -6,7 +6,8 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
-use nix::net::if_::if_nametoindex;
+use nix::ifaddrs::getifaddrs;
+use nix::net::if_::{InterfaceFlags, if_nametoindex};
 
 use super::links::{self, LinkState};
 use super::routes::{self, Inet6Address};
@@ -120,6 +121,29 @@ pub fn local_addresses() -> Vec<LocalAddress> {
     addresses.into_iter().map(to_local_address).collect()
 }
 
+/// The first address that `matches`, even if no route in the main table reveals its interface.
+pub(crate) fn find_local_address(matches: impl Fn(IpAddr) -> bool) -> Option<LocalAddress> {
+    let is_match = |local: &LocalAddress| matches(local.address);
+    local_addresses().into_iter().find(is_match).or_else(|| netlink_addresses().into_iter().find(is_match))
+}
+
+/// The IPv4 addresses of the interfaces that are up, except loopback. Unlike [`local_addresses`], these include a /32 whose
+/// routes are in another table, as with Tailscale. They must not become secondary addresses, or logins would use the tunnel.
+fn netlink_addresses() -> Vec<LocalAddress> {
+    let links = links::list_links();
+    let mut addresses = Vec::new();
+    for entry in getifaddrs().into_iter().flatten() {
+        if entry.flags.contains(InterfaceFlags::IFF_UP)
+            && !entry.flags.contains(InterfaceFlags::IFF_LOOPBACK)
+            && let Some(address) = entry.address.and_then(|address| Some(address.as_sockaddr_in()?.ip()))
+        {
+            let link_state = links::link_state(&entry.interface_name, &links);
+            addresses.push(LocalAddress { interface: entry.interface_name, address: address.into(), link_state });
+        }
+    }
+    addresses
+}
+
 /// Whether `address` is local. This asks the kernel, because all of 127.0.0.0/8 is local but only one address of it is
 /// listed.
 #[must_use]
@@ -166,9 +190,8 @@ pub fn choose_advertised_addresses(
     let address = match preference {
         AddressPreference::Address(address) if is_bindable(*address) => *address,
         AddressPreference::Address(address) => return Err(AdvertiseError::NoSuchAddress(*address)),
-        AddressPreference::Interface(name) => {
-            interface_address(&interface_ips, name, requirements.unresponsive_family)?
-        }
+        AddressPreference::Interface(name) => interface_address(&interface_ips, name, requirements.unresponsive_family)
+            .or_else(|error| interface_address(&netlink_addresses(), name, None).map_err(|_| error))?,
         AddressPreference::Any => {
             let peers: Vec<SocketAddr> =
                 requirements.peers.iter().copied().filter(|peer| !is_own_endpoint(*peer, port)).collect();
