@@ -90,7 +90,7 @@ impl TicketCopy {
     pub(super) fn update_links(&self, has_expired: bool) {
         let runtime_directory = runtime_directory();
 
-        // Remove an expired copy's link only if it would lock out a new login, which has a file cache and a runtime
+        // Remove an expired copy's link in /tmp only if it would lock out a new login, which has a file cache and a runtime
         // directory. Otherwise keep it, because the job may run `kinit`. A file cache without a runtime directory may
         // be a leftover.
         if has_expired && is_own_directory(Path::new(&runtime_directory)) && has_file_cache(LINK_DIRECTORY) {
@@ -99,7 +99,8 @@ impl TicketCopy {
             let _ = self.create_link(LINK_DIRECTORY);
         }
 
-        if has_file_cache(&runtime_directory) {
+        // A login may keep its own cache here, which an expired copy would hide.
+        if has_expired || has_file_cache(&runtime_directory) {
             self.remove_directory(&runtime_directory);
         } else {
             let _ = self.create_link(&runtime_directory);

@@ -134,9 +134,14 @@ eventually test ! -e /tmp/$name
 chown root /tmp/krb5cc_login
 eventually test -L /tmp/$name/tkt
 
+# An expired copy has no link in the runtime directory.
+test ! -e $runtime/$name
+
 # The job can use a new ticket at once.
 on 3 as_ada kinit -c $copy <<<secret >/dev/null
-for parent in /tmp $runtime; do on 3 as_ada klist -s DIR:$parent/$name; done
+on 3 as_ada klist -s DIR:/tmp/$name
+eventually test -L $runtime/$name/tkt
+on 3 as_ada klist -s DIR:$runtime/$name
 
 # A missing copy gets no link.
 on 3 as_ada kdestroy -c $copy
