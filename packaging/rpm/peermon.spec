@@ -56,8 +56,8 @@ elif /usr/bin/peermon daemon --check; then
 fi
 
 # Links the library into site-packages whenever Python is installed or upgraded. A file trigger works on all
-# distributions.
-%transfiletriggerin -- /usr/bin/python3
+# distributions. rpm matches it against directories only, so it cannot name /usr/bin/python3.
+%transfiletriggerin -- /usr/bin
 for link in /usr/lib/python3*/*-packages/peermonlib; do
     [ "$(readlink "$link")" != /usr/share/peermon/python/peermonlib ] || rm -f "$link"
 done

@@ -357,6 +357,16 @@ fn rpm_has_expected_files_config_and_dependencies() {
     }
 }
 
+/// Builds and installs an RPM that has only a file in `/usr/bin`.
+const INSTALL_OTHER_PYTHON: &str = r#"
+set -e
+cd /mnt
+printf '%s\n' 'Name: python' 'Version: 3.99' 'Release: 1' 'Summary: Python' 'License: MIT' 'BuildArch: noarch' '%description' \
+    '%install' 'install -D /dev/null %{buildroot}/usr/bin/python3.99' '%files' /usr/bin/python3.99 >python.spec
+rpmbuild --quiet --define '_topdir /mnt/build' -bb python.spec 2>&1
+rpm --dbpath /mnt/db --force-debian --nodeps --install build/RPMS/noarch/python-*.rpm
+"#;
+
 #[test]
 fn rpm_installs_python_library_and_removes_cleanly() {
     let Some((_dir, rpm)) = build(Path::new(PROJECT_DIR), "rpm") else { return };
@@ -367,17 +377,15 @@ fn rpm_installs_python_library_and_removes_cleanly() {
     machine.stdout_of("rm -f /usr/bin/systemctl && cp /mnt/stand-ins/systemctl /usr/bin/systemctl");
     let files = || machine.stdout_of("find /usr /etc -xdev -name '*peermon*' | sort");
     let before = files();
-    // On Debian, rpm does not see files from .deb packages, so the file trigger has to be run by hand.
     machine.stdout_of("mkdir /mnt/db && rpm --dbpath /mnt/db --force-debian --nodeps --install /mnt/peermon.rpm");
     assert_eq!(machine.stdout_of("id -gn peermon; id -gn peermon-dns"), "peermon\npeermon-dns\n");
-    let trigger = machine.stdout_of("rpm -qp --filetriggers /mnt/peermon.rpm");
-    let (_, script) = trigger.split_once("-- /usr/bin/python3\n").expect("a file trigger for Python installations");
-    fs::write(machine.path("/mnt/trigger"), script).unwrap();
-    for _ in ["at first", "with another Python"] {
-        machine.stdout_of("sh /mnt/trigger");
-        machine
-            .stdout_of("cd / && setpriv --reuid=65534 --regid=65534 --clear-groups python3 -B -c 'import peermonlib'");
-    }
+    let import = "cd / && setpriv --reuid=65534 --regid=65534 --clear-groups python3 -B -c 'import peermonlib'";
+    machine.stdout_of(import);
+
+    // A later Python gets the link too.
+    machine.stdout_of("rm /usr/lib/python3*/*-packages/peermonlib");
+    machine.stdout_of(INSTALL_OTHER_PYTHON);
+    machine.stdout_of(import);
     check_contains(
         &machine.stdout_of("cat /mnt/calls"),
         &["preset peermon.service\n", "enable --now peermon.service\n"],
