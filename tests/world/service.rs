@@ -443,7 +443,8 @@ fn openrc_manages_daemon() {
     machine.stdout_of("openrc default");
     assert_eq!(machine.available_hosts(), "ada\n");
     let first_daemons = machine.daemons();
-    check_contains(&machine.stdout_of("rc-service peermon status"), &["ada: "]);
+    check_contains(&machine.stdout_of("rc-service peermon status"), &["ada: ", "status: started"]);
+    machine.stdout_of("rc-service --quiet peermon status");
     machine.stdout_of("rc-service peermon reload");
     machine.stdout_of("rc-service peermon restart");
     let restarted_daemons = machine.daemons();
@@ -462,6 +463,8 @@ fn openrc_manages_daemon() {
     check_contains(&machine.stdout_of(&check), &["restarting it"]);
     assert_eq!(machine.available_hosts(), "ada\n");
     machine.stdout_of("rc-service peermon stop");
+    let status = machine.shell("rc-service peermon status");
+    assert!(status.code != Some(0) && !status.stdout.contains("started"), "{status:?}");
     assert_eq!((machine.stdout_of(&check).as_str(), machine.daemons().len()), ("", 0));
     machine.stdout_of("rc-service peermon start");
     assert_eq!(machine.available_hosts(), "ada\n");
