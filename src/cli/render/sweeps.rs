@@ -31,7 +31,7 @@ pub(crate) fn differences(jobs: impl Iterator<Item = (JobId, String, String)>) -
     parts.filter(|(_, part)| !part.is_empty()).collect()
 }
 
-/// A value keeps the option that precedes it.
+/// A value keeps the option that precedes it. An ellipsis stands for the words between two that are kept.
 fn differing_words(commands: &[String]) -> Vec<String> {
     let commands: Vec<Vec<&str>> = commands.iter().map(|command| command.split(' ').collect()).collect();
     let (leading, trailing) = shared_columns(&commands);
@@ -47,7 +47,10 @@ fn differing_words(commands: &[String]) -> Vec<String> {
         let kept = (0..words.len()).filter(|&index| {
             differs(index) || is_option(index) && differs(index + 1) && !words[index + 1].starts_with("--")
         });
-        parts.push(kept.map(|index| words[index]).collect::<Vec<_>>().join(" "));
+        let kept: Vec<usize> = kept.collect();
+        let runs = kept.chunk_by(|left, right| left + 1 == *right);
+        let runs: Vec<String> = runs.map(|run| words[run[0]..][..run.len()].join(" ")).collect();
+        parts.push(runs.join(" ... "));
     }
     parts
 }
@@ -115,7 +118,11 @@ mod tests {
 
     #[test]
     fn shared_words_are_omitted() {
-        assert_eq!(parts(["fit --lr 1 --data d -s 1", "fit --lr 2 --data d -s 2"]), ["--lr 1 -s 1", "--lr 2 -s 2"]);
+        assert_eq!(
+            parts(["fit --lr 1 --data d -s 1", "fit --lr 2 --data d -s 2"]),
+            ["--lr 1 ... -s 1", "--lr 2 ... -s 2"]
+        );
+        assert_eq!(parts(["echo 4 and then 4", "echo 5 and then 5"]), ["4 ... 4", "5 ... 5"]);
         assert_eq!(parts(["fit -v --lr=1", "fit -v --lr=2"]), ["--lr=1", "--lr=2"]);
         assert_eq!(parts(["fit a", "fit a --fast"]), ["", "--fast"]);
         assert_eq!(parts(["fit a", "fit a"]), ["", ""]);
@@ -123,7 +130,7 @@ mod tests {
 
     #[test]
     fn extra_word_does_not_shift_others() {
-        assert_eq!(parts(["py fit --data d -s 1 -v", "py -u fit --data d -s 2 -v"]), ["-s 1", "-u -s 2"]);
+        assert_eq!(parts(["py fit --data d -s 1 -v", "py -u fit --data d -s 2 -v"]), ["-s 1", "-u ... -s 2"]);
         assert_eq!(parts(["fit -a 1", "fit -a 1 -b 1"]), ["", "-b 1"]);
     }
 

@@ -268,6 +268,10 @@ same "$(on_terminal logs $(head -2 ids) | grep -c '^==> .* fit: --seed [12] <==$
 same "$(pm logs $(head -2 ids) | grep -c '^==> .* fit <==$')" 2
 same "$(pm jobs | grep -vc -e --seed)" 22
 
+for number in 4 5; do submit --name twice -- echo $number and then $number; done
+pm wait --timeout 200 twice
+on_terminal jobs twice | grep -F ' 4 ... 4'
+
 latest=$(submit --name latest -- sleep 1)
 pm wait --timeout 200 $latest
 same "$(on_terminal jobs | grep -c "^$latest .* done ")" 1
