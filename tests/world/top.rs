@@ -24,8 +24,8 @@ use crate::rows::{host_with_load, with_all_facts, with_facts};
 use crate::serve::server::Server;
 use crate::skip;
 use crate::support::daemon::Host;
-use crate::support::troubled_lab;
 use crate::support::wait::{ensure, eventually};
+use crate::support::{department, troubled_lab};
 
 /// Generous, because other tests run concurrently on as few as two cores.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -368,6 +368,19 @@ fn filter_finds_whole_user_names() {
     // The user is logged in to a host that has a GPU, but does not use it.
     pane.press(&["Tab"]);
     pane.wait_for_screen("no GPU", |lines| screen_contains(lines, "No matching GPUs"));
+}
+
+#[test]
+fn common_domain_is_omitted_except_for_actions() {
+    let daemon = department::daemon();
+    let Some(pane) = Pane::open(80, 24, &daemon.socket(), "--sort name") else { return };
+    pane.wait_for_screen("short names", |lines| {
+        screen_contains(lines, "lab-b12-01 ") && screen_contains(lines, "GPUS FREE") && !screen_contains(lines, ".cs")
+    });
+
+    pane.press(&["w", "Enter"]);
+    pane.wait_for_screen("the confirmation", |lines| screen_contains(lines, "wrote 1 host"));
+    assert_eq!(fs::read_to_string(pane.home.path().join("hosts")).unwrap(), "alder.cs.example.edu\n");
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Commands in a department with long names, where a third of the hosts are off.
 
+mod folding;
+
 use crate::command::run_against;
 use crate::support::department;
 
