@@ -8,7 +8,6 @@ mod burst;
 pub mod gpu_env;
 pub mod launcher;
 pub mod local;
-pub(crate) mod lookup_history;
 pub(crate) mod mpi;
 pub mod reserve;
 pub mod ssh;

@@ -185,8 +185,7 @@ pub(super) fn launch_detached() -> io::Result<()> {
         let limit = wait_limit(&args);
         let requester = build_requester(&args, &plan, detached.remaining_wait(limit)).into_resumed(limit);
         signals = install_signal_relay(&plan)?;
-        let search = HostSearch::new(&plan, launcher, requester, detached.start_mode(), &*detached)
-            .with_lookups(detached.lookups());
+        let search = HostSearch::new(&plan, launcher, requester, detached.start_mode(), &*detached);
         if detached.submission.is_check {
             detached.check(search)
         } else {

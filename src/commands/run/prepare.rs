@@ -18,12 +18,14 @@ use crate::jobs::caller::environment::{self, CallerEnvironment};
 use crate::jobs::caller::plan::JobPlan;
 use crate::jobs::caller::status::io_error_mapper;
 use crate::jobs::frames::{self, JobRole, JobSpec};
+use crate::jobs::records::{JobStore, local_hostname};
 use crate::jobs::sweep;
 use crate::launch::launcher::{LaunchOptions, Launcher};
 use crate::launch::local::Work;
 use crate::launch::reserve::request_constraints_hash;
 use crate::launch::ssh::command::LoginSettings;
 use crate::launch::ssh::config_cache::ConfigCache;
+use crate::launch::ssh::known_names::KnownNames;
 use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::reuse::ConnectionReuse;
 use crate::model::job::{JobId, JobRequest, Resources};
@@ -149,6 +151,13 @@ pub(crate) fn prepare_job<'a>(
     let reuse = ConnectionReuse::new(&query.settings);
     if reuse.is_some() {
         login.config_cache = sweep::local_directory().ok().map(|path| ConfigCache(path.join("ssh-config")));
+    }
+    // The demo's hosts are unknown to the name service.
+    if !demo::is_demo(&query.daemon)
+        && let Ok(store) = JobStore::open(&query.settings.environment)
+    {
+        let directory = store.path().with_file_name("known-names");
+        login.known_names = Some(KnownNames::open(directory.join(local_hostname().replace('/', "_"))));
     }
 
     let Resources { gpus, cpus, .. } = plan.request.resources;

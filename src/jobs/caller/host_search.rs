@@ -1,13 +1,13 @@
 //! Finds the hosts for each attempt to start a job, and carries out the steps of the start policy in between.
 
 use std::collections::BTreeMap;
+use std::thread;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::foreground::LaunchObserver;
 use super::liveness::{HostMonitor, Liveness};
-use super::lookups::{Lookups, NAME_TIMEOUT};
 use super::plan::JobPlan;
 use super::remote::{JobNotice, JobOutcome};
 use super::status::{JobStatus, io_error_mapper};
@@ -19,7 +19,7 @@ use crate::config::export::Export;
 use crate::jobs::frames::JobEnd;
 use crate::jobs::records::{JobProgress, JobRecord, JobStore};
 use crate::jobs::sweep::{AvoidedHosts, Placements, Stage, wall_clock};
-use crate::launch::launcher::Launcher;
+use crate::launch::launcher::{Launcher, LoginAccount};
 use crate::launch::local::Access;
 use crate::launch::reserve::ReservationRequester;
 use crate::launch::reserve::attempts::{Attempts, Connection};
@@ -29,11 +29,16 @@ use crate::launch::ssh::refusals;
 use crate::model::job::JobState;
 use crate::model::{HostView, NodeId};
 use crate::os::clock;
-use crate::scheduler::dispatch::backoff::Backoff;
+use crate::os::process::privileges;
 use crate::scheduler::dispatch::checks::{self, CheckRound};
 use crate::scheduler::dispatch::offer::{Offer, Rerun};
 use crate::scheduler::dispatch::start_policy::{NextStep, StartFailure, StartMode};
 use crate::scheduler::dispatch::streak::Blame;
+
+/// The pause before a queued job repeats an `ssh -G` that has failed.
+const CONFIG_RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+const UNKNOWN_ACCOUNT_MESSAGE: &str = "ssh cannot look up your account";
 
 /// Why a job is not tried again.
 pub(crate) enum GiveUp {
@@ -91,8 +96,6 @@ pub(crate) struct HostSearch<'a> {
     pub launcher: Launcher<'a>,
     pub requester: ReservationRequester,
     pub observer: &'a dyn LaunchObserver,
-    /// Set for a detached job.
-    lookups: Option<Lookups>,
     attempts: Attempts,
     avoided_hosts: AvoidedHosts,
     /// Until when the first host of the current attempt had been avoided, as known before the login.
@@ -131,7 +134,6 @@ impl<'a> HostSearch<'a> {
             launcher,
             requester,
             observer,
-            lookups: None,
             attempts,
             avoided_hosts,
             avoided_until_at_login: None,
@@ -141,22 +143,24 @@ impl<'a> HostSearch<'a> {
         }
     }
 
-    /// Lets the job wait for the lookups on which its environment depends.
-    pub fn with_lookups(mut self, lookups: Lookups) -> Self {
-        if self.plan.export == Export::Auto {
-            self.launcher.set_name_history(lookups.names.clone());
-        }
-        self.lookups = Some(lookups);
-        self
-    }
-
     /// Waits for the hosts of the next attempt.
     pub fn connect(&mut self) -> Result<Vec<Connection>, GiveUp> {
         self.adopt_refused_logins()?;
         self.avoid_previous_hosts();
+        let is_detached = self.observer.job_record().is_some();
+        let mut waits_for_directory = false;
         loop {
             self.report_skipped_hosts();
-            let result = self.attempts.connect(&self.launcher, &mut self.requester, |_| Ok(()));
+            let result = self.attempts.connect(&self.launcher, &mut self.requester, |ranking| {
+                // Trying and then avoiding each host would send a whole sweep to this host, which needs no ssh.
+                if waits_for_directory && is_account_missing() {
+                    return Err(Failure::new(Exit::NoEligibleHost, UNKNOWN_ACCOUNT_MESSAGE, ""));
+                }
+                if is_detached && self.plan.export == Export::Auto {
+                    self.launcher.refresh_names(ranking);
+                }
+                Ok(())
+            });
             let mut connections = result.map_err(|failure| self.explain(failure))?;
             for connection in &mut connections {
                 if self.skip_refused_local_login(connection.host.id) {
@@ -166,9 +170,11 @@ impl<'a> HostSearch<'a> {
                 tracing::debug!("trying {}", connection.host.name);
             }
 
-            let postponed_hosts = self.complete_lookups(&mut connections);
-            if !postponed_hosts.is_empty() {
-                self.postpone(postponed_hosts)?;
+            waits_for_directory = connections.iter_mut().any(|connection| self.has_met_directory_outage(connection));
+            if waits_for_directory {
+                self.requester.release(self.launcher.query(), |_| false);
+                self.observer.record_event("tried to log in", UNKNOWN_ACCOUNT_MESSAGE);
+                thread::sleep(CONFIG_RETRY_PAUSE);
                 continue;
             }
 
@@ -187,40 +193,20 @@ impl<'a> HostSearch<'a> {
         }
     }
 
-    /// Returns the hosts that cannot be used yet.
-    fn complete_lookups(&self, connections: &mut [Connection]) -> Vec<(NodeId, Failure)> {
-        let Some(lookups) = &self.lookups else { return Vec::new() };
-        // A job that would reach its wait limit runs with the notice instead.
-        let may_postpone = self.mode() == StartMode::Queued
-            && self.requester.may_wait_for(NAME_TIMEOUT + Backoff::UNREACHABLE.longest);
-
-        let mut failures = lookups.wait_for_names(&self.launcher, connections, may_postpone);
-        if failures.is_empty() && may_postpone && self.plan.export == Export::Auto {
-            failures = lookups.check_accounts(connections);
+    /// Whether `ssh -G` has failed for a queued job because the user directory is away, or was away a moment ago. The login
+    /// would then fail too, or would succeed without the job's environment.
+    fn has_met_directory_outage(&self, connection: &mut Connection) -> bool {
+        let Some(ssh) = &mut connection.ssh else { return false };
+        let may_wait = self.mode() == StartMode::Queued && self.requester.may_wait() && self.was_account_known();
+        if !may_wait || ssh.account() != LoginAccount::UnknownToSsh {
+            return false;
         }
-        for connection in connections {
-            lookups.record_successes(connection);
-        }
-        failures
+        is_account_missing() || !ssh.command.effective_config().has_failed
     }
 
-    /// Returns the grants, but keeps the job's positions in the hosts' queues.
-    fn postpone(&mut self, hosts: Vec<(NodeId, Failure)>) -> Result<(), GiveUp> {
-        self.requester.release(self.launcher.query(), |_| false);
-        for (host, failure) in hosts {
-            if !self.requester.may_wait() && self.attempts.policy.has_failed(host) {
-                self.requester.release(self.launcher.query(), |_| true);
-                return Err(failure.into());
-            }
-            *self.attempts.postponement_counts.entry(host).or_default() += 1;
-            self.attempts.take_step(host, NextStep::Wait, failure);
-        }
-        Ok(())
-    }
-
-    /// Whether this queue has ever found the user's account. If so, ssh's failure to find it is probably an outage.
+    /// Whether a job has ever found the user's account. If so, ssh's failure to find it is probably an outage.
     pub fn was_account_known(&self) -> bool {
-        self.lookups.as_ref().is_some_and(|lookups| lookups.accounts.has_worked())
+        self.launcher.login().known_account().is_some()
     }
 
     /// Notes that the job has succeeded on `host`, or has detached there.
@@ -464,10 +450,7 @@ impl<'a> HostSearch<'a> {
     fn check_host(&self, host: &HostView) -> Result<JobOutcome, Failure> {
         tracing::debug!("checking whether {} could start the job", host.name);
         let is_unattended = self.mode() != StartMode::Foreground;
-        let mut connection = self.launcher.connection_for_check(host, is_unattended).into();
-        if let Some(lookups) = &self.lookups {
-            lookups.record_successes(&mut connection);
-        }
+        let connection = self.launcher.connection_for_check(host, is_unattended).into();
         let check = self.plan.assign_check_to_host(connection, is_unattended);
         let job = check.start(Streams::discarded()).map_err(io_error_mapper("start the check"))?;
 
@@ -584,4 +567,8 @@ impl<'a> HostSearch<'a> {
         let status = JobStatus { code: self.exit_codes[&host], failure: self.attempts.failures().get(&host).cloned() };
         if self.attempts.policy.has_login_failed(host) { GiveUp::LoginFailed(status) } else { GiveUp::NoHost(status) }
     }
+}
+
+fn is_account_missing() -> bool {
+    privileges::name_of_user(privileges::current_uid()).is_none()
 }

@@ -12,7 +12,6 @@ pub mod foreground;
 pub mod host_search;
 pub mod labelled;
 pub mod liveness;
-pub mod lookups;
 pub mod plan;
 mod ranks;
 pub(super) mod reader;

@@ -87,6 +87,9 @@ impl EnvRestriction {
             return Some(Self { reason, is_temporary: !matches!(account, LoginAccount::Other(_)), account });
         }
 
+        if ssh.name_status == NameStatus::Remembered {
+            return None;
+        }
         let reason = format!("{} and [ssh] names is not set", ssh.distrust_reason.as_ref()?);
         Some(Self { reason, account, is_temporary: ssh.name_status == NameStatus::Unanswered })
     }

@@ -16,7 +16,7 @@ use nix::unistd::{Pid, setsid};
 use signal_hook::iterator::Signals;
 
 use super::launch_process::LaunchReport;
-use super::logins::{LoginHistory, LoginKey, LoginLock};
+use super::logins::{LoginHistory, LoginKey};
 use super::queue::Queue;
 use super::runner_log::RunnerLog;
 use super::submission::{age, request_with_current_age};
@@ -26,7 +26,6 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::jobs::caller::foreground::LaunchObserver;
 use crate::jobs::caller::host_search::{GiveUp, HostSearch, SkippedHost};
-use crate::jobs::caller::lookups::Lookups;
 use crate::jobs::caller::plan::JobPlan;
 use crate::jobs::caller::reader::rank_usage;
 use crate::jobs::caller::status::JobStatus;
@@ -43,6 +42,7 @@ use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::launch::ssh::credentials::Credentials;
 use crate::model::job::JobState;
 use crate::model::{HostView, NodeId};
+use crate::os::fs::lock::Lock;
 use crate::os::fs::nfs;
 use crate::os::process::background;
 use crate::os::{clock, threads};
@@ -70,7 +70,7 @@ struct State {
     /// Why the start could not be recorded.
     failure: Option<Failure>,
     /// Held during a login that is not known to work.
-    login_lock: Option<LoginLock>,
+    login_lock: Option<Lock>,
     /// What the coordinator writes to the log if the current attempt starts the job.
     log_notices: BTreeSet<String>,
 }
@@ -122,10 +122,6 @@ impl DetachedLaunch {
             store: self.store.path().into(),
             host: None,
         });
-    }
-
-    pub fn lookups(&self) -> Lookups {
-        self.queue.lookups()
     }
 
     pub fn start_mode(&self) -> StartMode {

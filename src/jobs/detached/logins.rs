@@ -6,16 +6,11 @@
 
 use std::ffi::OsString;
 use std::fmt::Debug;
-use std::fs::File;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
-use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
-use std::{env, fs, thread};
-
-use nix::errno::Errno;
-use nix::fcntl::{Flock, FlockArg};
+use std::{env, fs};
 
 use super::queue::Queue;
 use crate::cli::exit::{Exit, Failure};
@@ -25,8 +20,8 @@ use crate::jobs::sweep::wall_clock;
 use crate::launch::ssh::credentials::Credentials;
 use crate::launch::ssh::unattended::AGENT_VAR;
 use crate::model::{NodeId, Timestamp};
-use crate::os::clock;
 use crate::os::fs::atomic_file;
+use crate::os::fs::lock::{self, Lock};
 use crate::os::kerberos::{CACHE_VAR, KerberosTicket};
 use crate::scheduler::dispatch::logins::LoginRetries;
 
@@ -35,7 +30,6 @@ const LOGIN_RESULT_LIFETIME: Duration = Duration::from_secs(10 * 60);
 
 /// The longest wait for the result of another process's login. It is well within the lifetime of a grant.
 const LOGIN_LOCK_TIMEOUT: Duration = Duration::from_secs(5);
-const LOGIN_LOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How many of the latest sets of credentials and options are remembered as having worked.
 const ACCEPTED_LOGINS_MAX: usize = 32;
@@ -63,8 +57,6 @@ impl LoginKey {
 fn refusal_prefix(credentials: &Credentials) -> String {
     format!("{REFUSED_LOGIN_FILE_PREFIX}{}-", hash(credentials))
 }
-
-pub(super) type LoginLock = Flock<File>;
 
 pub(super) struct LoginHistory(PathBuf);
 
@@ -111,18 +103,8 @@ impl LoginHistory {
 
     /// Makes processes take turns at the logins called `name`, so that they are not all refused at once. Returns `None` if the
     /// result `is_known`, or if the lock cannot be had in time.
-    pub fn lock(&self, name: &str, is_known: impl Fn() -> bool) -> Option<LoginLock> {
-        // Locking a directory needs no lock service on NFS.
-        let path = self.0.join(format!("lock-{name}"));
-        let deadline = clock::now().after(LOGIN_LOCK_TIMEOUT);
-        while !is_known() && clock::now() < deadline {
-            fs::DirBuilder::new().recursive(true).mode(0o700).create(&path).ok()?;
-            match Flock::lock(File::open(&path).ok()?, FlockArg::LockExclusiveNonblock) {
-                Err((_, Errno::EWOULDBLOCK)) => thread::sleep(LOGIN_LOCK_POLL_INTERVAL),
-                result => return result.ok(),
-            }
-        }
-        None
+    pub fn lock(&self, name: &str, is_known: impl Fn() -> bool) -> Option<Lock> {
+        lock::wait_for_directory(&self.0.join(format!("lock-{name}")), LOGIN_LOCK_TIMEOUT, is_known)
     }
 
     /// The hosts that have refused this login.

@@ -48,8 +48,7 @@ pub(super) fn check(
     plan.spec.detachment = Some(Detachment::Check { log: (record.host_count == 1).then(|| record.log.clone().into()) });
     let check_key = CheckKey::new(record, plan, &launcher, local_access);
 
-    let mut search = HostSearch::new(plan, launcher, requester, StartMode::Submission, &NoopLaunchObserver)
-        .with_lookups(queue.lookups());
+    let mut search = HostSearch::new(plan, launcher, requester, StartMode::Submission, &NoopLaunchObserver);
     let mut hosts = search.possible_hosts(table);
     if record.host_count > 1 {
         // The job needs a login in any case, and this host would not show whether that works.

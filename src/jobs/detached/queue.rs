@@ -11,7 +11,6 @@
 //! | `tally` | at least one byte for each job, so that a submission need not list a long queue |
 //! | `runner`, `runners/BOOT_ID` | the latest runner's process, and that of each machine with this host name |
 //! | `logins/` | what is known about unattended logins |
-//! | `lookups/` | whether lookups of hosts and of the account have worked, and since when they fail |
 //! | `queries/` | the refused logins of job commands |
 //!
 //! The queue only says which jobs to try. Their records decide whether they start.
@@ -29,7 +28,6 @@ use serde::{Deserialize, Serialize};
 use super::submission::{Submission, age};
 use crate::cli::exit::{Exit, Failure};
 use crate::jobs::caller::host_search::SkippedHost;
-use crate::jobs::caller::lookups::Lookups;
 use crate::jobs::ignore_error;
 use crate::jobs::records::{EndRecord, HostProcess, JobProgress, JobStore, RecordError};
 use crate::jobs::sweep;
@@ -89,10 +87,6 @@ impl Queue {
 
     pub fn path(&self) -> &Path {
         &self.0
-    }
-
-    pub fn lookups(&self) -> Lookups {
-        Lookups::at(&self.0.join("lookups"))
     }
 
     /// Describes an error of an operation on this queue.

@@ -12,7 +12,6 @@ pub(crate) use probe::{Destination, LoginAccount, SshConnection};
 
 use super::burst;
 use super::local::{Access, LocalHost, Work};
-use super::lookup_history::LookupHistory;
 use super::ssh::candidates::{exclude_untrusted_host_names, is_name_allowed, select_candidates};
 use super::ssh::command::LoginSettings;
 use super::ssh::reuse::ConnectionReuse;
@@ -56,8 +55,6 @@ pub(crate) struct LaunchOptions {
     pub verbose: bool,
     /// Set if the connections are for jobs that may share them.
     pub reuse: Option<ConnectionReuse>,
-    /// Set if the caller waits for names that have got no answer. See [`SshConnection::awaits_lookup`].
-    pub name_history: Option<LookupHistory>,
 }
 
 /// Finds hosts for one command.
@@ -239,10 +236,6 @@ impl<'a> Launcher<'a> {
 
     pub fn ignore_min_hosts(&mut self) {
         self.query.min = None;
-    }
-
-    pub fn set_name_history(&mut self, history: LookupHistory) {
-        self.options.name_history = Some(history);
     }
 
     pub fn set_runner_pid(&mut self, pid: Option<i32>) {

@@ -18,6 +18,7 @@ use crate::launch::ssh::route::{NameStatus, Route};
 use crate::model::HostView;
 use crate::os::net::probe;
 use crate::os::process::privileges;
+use crate::scheduler::placement::Ranking;
 
 /// For a check of unattended logins. A shared connection would hide a login that needs the user.
 const UNATTENDED_CHECK_OPTIONS: [&str; 2] = ["BatchMode=yes", "ControlPath=none"];
@@ -36,11 +37,11 @@ pub(crate) struct Destination {
 pub(crate) struct SshConnection {
     /// The ssh command up to the destination. The remote command follows.
     pub command: SshCommand,
-    /// Set if only the host itself vouches for its name. It then gets neither the user's agent nor the whole environment.
+    /// Set if the host's name is not verified. The host then gets no agent, and the whole environment only if its name is remembered.
     pub distrust_reason: Option<String>,
     pub name_status: NameStatus,
-    /// Whether the probe is put off until the caller has waited for the name, because sshd penalises an unused connection.
-    pub awaits_lookup: bool,
+    /// The name of the user's own account, in case it cannot be looked up.
+    known_account: Option<String>,
     /// ssh's configuration for the host, if it is known.
     pub config: Option<EffectiveConfig>,
     pub pooled: Option<PooledConnection>,
@@ -67,8 +68,8 @@ impl SshConnection {
         let Some(user) = config.user.clone().or_else(|| self.command.requested_user()) else {
             return LoginAccount::Own;
         };
-        match privileges::current_user() {
-            Some(own) if own.name == user => LoginAccount::Own,
+        match privileges::current_user().map(|own| own.name).or(self.known_account.clone()) {
+            Some(own) if own == user => LoginAccount::Own,
             Some(_) => LoginAccount::Other(user),
             None => LoginAccount::UnknownToUs,
         }
@@ -93,30 +94,11 @@ impl Launcher<'_> {
     /// Probes the hosts in order and hands the first successful connection to ssh.
     /// If all of them `have_failed_before` and fail again, they are not listed again.
     pub fn probe(&self, candidates: &[&HostView], have_failed_before: bool) -> Result<Destination, Failure> {
-        self.probe_routes(candidates, have_failed_before, |host| {
-            let mut route = self.route(&self.login, host);
-            route.awaits_lookup = route.name_status == NameStatus::Unanswered
-                && self.options.name_history.as_ref().is_some_and(|history| history.should_wait(host.name.as_str()))
-                && !self.is_trusted_without_lookup(host);
-            if route.awaits_lookup {
-                route.probe_addresses = Err("its name is not resolved yet".to_owned());
-            }
-            route
-        })
-    }
-
-    /// Like [`Launcher::probe`], with the caller's routes.
-    pub fn probe_routes(
-        &self,
-        candidates: &[&HostView],
-        have_failed_before: bool,
-        find_route: impl Fn(&HostView) -> Route,
-    ) -> Result<Destination, Failure> {
         if self.is_direct(candidates[0].id) {
             return Ok(Destination { host: candidates[0].clone(), ssh: None });
         }
         if !self.should_probe() {
-            let mut route = find_route(candidates[0]);
+            let mut route = self.route(&self.login, candidates[0]);
             let pooled = self.take_pooled_connection(candidates[0], &mut route);
             let ssh = SshConnection { pooled, ..self.build_ssh_connection(&self.login, candidates[0], route) };
             return Ok(Destination { host: candidates[0].clone(), ssh: Some(ssh) });
@@ -131,7 +113,7 @@ impl Launcher<'_> {
                 return probe::ProbeTarget::SkipProbe;
             }
 
-            let mut route = find_route(candidates[index]);
+            let mut route = self.route(&self.login, candidates[index]);
             if self.local.access(candidates[index].id) == Some(Access::SshIfPossible) {
                 route.probe_addresses = Err("the job can start on this host even if its sshd is down".to_owned());
             }
@@ -218,6 +200,16 @@ impl Launcher<'_> {
         Destination { host: host.clone(), ssh: Some(self.build_ssh_connection(&login, host, route)) }
     }
 
+    /// Renews the remembered names of all hosts that may get work now or later, best first. This can take seconds.
+    pub fn refresh_names(&self, ranking: &Ranking<'_>) {
+        let mut hosts = ranking.best(usize::MAX);
+        hosts.extend(ranking.excluded.iter().map(|(host, _)| *host));
+        hosts.retain(|host| !host.collector && !self.is_trusted_without_lookup(host));
+        if let Some(names) = &self.login.known_names {
+            names.refresh(hosts);
+        }
+    }
+
     /// The demo's hosts have no sshd to probe.
     fn explain_missing_probe(&self, reason: &str) {
         if self.options.verbose && !demo::is_demo(&self.query.daemon) {
@@ -271,9 +263,7 @@ impl Launcher<'_> {
         }
 
         if let Some(reason) = &distrust_reason {
-            if !route.awaits_lookup {
-                report_disabled_forwardings(&route.forwardings_to_unverified_host, login, reason, self.console);
-            }
+            report_disabled_forwardings(&route.forwardings_to_unverified_host, login, reason, self.console);
             route.options.extend(
                 route
                     .forwardings_to_unverified_host
@@ -283,7 +273,8 @@ impl Launcher<'_> {
         }
 
         let command = SshCommand::for_route(login, &route);
-        let Route { name_status, awaits_lookup, config, .. } = route;
-        SshConnection { command, distrust_reason, name_status, awaits_lookup, config, pooled: None }
+        let known_account = login.known_account().map(str::to_owned);
+        let Route { name_status, config, .. } = route;
+        SshConnection { command, distrust_reason, name_status, known_account, config, pooled: None }
     }
 }

@@ -36,8 +36,6 @@ pub(crate) struct Attempts {
     /// A host that is known to be able to start the job, and so is asked first.
     pub preferred_host: Option<NodeId>,
     pub policy: StartPolicy,
-    /// How often each host was chosen and then proved unusable. A slow lookup outlasts the pause that follows.
-    pub postponement_counts: BTreeMap<NodeId, u32>,
     /// The latest failure on each host that the policy has excluded or avoided.
     failures: BTreeMap<NodeId, Failure>,
     last_excluded_host: Option<NodeId>,
@@ -111,13 +109,12 @@ impl Attempts {
         self.possible_hosts.clone()
     }
 
-    /// Puts the postponed hosts and those of the job's previous attempt last, and the preferred host first.
+    /// Puts the hosts of the job's previous attempt last, and the preferred host first.
     pub fn reorder(&self, ranking: &mut Ranking<'_>) {
         ranking.eligible.sort_by_key(|ranked| self.policy.has_failed_previous_attempt(ranked.host.id));
         if let Some(index) = ranking.eligible.iter().position(|ranked| Some(ranked.host.id) == self.preferred_host) {
             ranking.eligible[..=index].rotate_right(1);
         }
-        ranking.eligible.sort_by_key(|ranked| self.postponement_counts.get(&ranked.host.id));
     }
 }
 

@@ -270,13 +270,9 @@ impl ReservationRequester {
 
     /// Whether the wait limit allows another round.
     pub fn may_wait(&self) -> bool {
-        self.may_wait_for(Duration::ZERO)
-    }
-
-    pub fn may_wait_for(&self, time: Duration) -> bool {
         match self.wait_limit {
             WaitLimit::None => false,
-            WaitLimit::For(limit) => clock::now().since(self.started) + time < limit,
+            WaitLimit::For(limit) => clock::now().since(self.started) < limit,
             WaitLimit::Forever => true,
         }
     }

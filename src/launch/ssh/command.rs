@@ -6,6 +6,7 @@ use std::process::Command;
 
 use super::config_cache::{ConfigCache, split_keyword};
 use super::effective::EffectiveConfig;
+use super::known_names::KnownNames;
 use super::options::SshOptions;
 use super::route::Route;
 use crate::cli::render::names::HostNamingMode;
@@ -25,16 +26,30 @@ pub(crate) struct LoginSettings {
     pub host_naming: HostNamingMode,
     /// Set for jobs that may reuse connections.
     pub config_cache: Option<ConfigCache>,
+    /// Set for jobs.
+    pub known_names: Option<KnownNames>,
 }
 
 impl LoginSettings {
     pub fn new(settings: &LoadedSettings, options: SshOptions) -> Self {
-        Self { program: program(settings), options, user: None, host_naming: HostNamingMode::Names, config_cache: None }
+        Self {
+            program: program(settings),
+            options,
+            user: None,
+            host_naming: HostNamingMode::Names,
+            config_cache: None,
+            known_names: None,
+        }
     }
 
     /// The names from `USER@` and `-l`.
     pub fn login_names(&self) -> impl Iterator<Item = &OsStr> {
         self.user.iter().map(OsStr::new).chain(self.options.login.as_deref())
+    }
+
+    /// The name of the user's own account, if a job has ever found it.
+    pub fn known_account(&self) -> Option<&str> {
+        self.known_names.as_ref()?.account.as_deref()
     }
 
     /// The configuration for a command that was built from these settings.

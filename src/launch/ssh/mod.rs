@@ -14,6 +14,7 @@ pub mod forwarding;
 pub mod gateway;
 pub mod handover;
 mod known_hosts;
+pub mod known_names;
 pub mod last_host;
 pub mod login_error;
 pub mod options;

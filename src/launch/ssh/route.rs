@@ -21,6 +21,8 @@ pub(crate) enum NameStatus {
     Configured,
     /// It resolves to the host.
     Verified,
+    /// The lookup has found no address, but an earlier one resolved to the host. That suffices for a job's environment only.
+    Remembered,
     /// It does not exist, or resolves to other addresses.
     Mismatched,
     /// The name service has not answered.
@@ -32,6 +34,7 @@ impl NameStatus {
     pub fn problem(self, name: &HostName) -> Option<String> {
         match self {
             Self::Configured | Self::Verified => None,
+            Self::Remembered => Some(format!("the name {name} does not resolve at present")),
             Self::Mismatched => Some(format!("the name {name} does not resolve to that host")),
             Self::Unanswered => Some(format!("the lookup of {name} got no answer")),
         }
@@ -50,8 +53,6 @@ pub(crate) struct Route {
     /// Whether TCP keep-alive is enabled.
     pub keep_alive: bool,
     pub name_status: NameStatus,
-    /// Whether the route will be replaced after a longer wait for the name.
-    pub awaits_lookup: bool,
     /// The forwardings configured for a host whose name could not be verified.
     pub forwardings_to_unverified_host: Vec<&'static str>,
     /// The addresses to probe, or why ssh must connect by itself.
@@ -72,15 +73,9 @@ impl Route {
         }
 
         let lookup = PendingNameLookups::start([name]);
-        Self::with_lookup(login, host, || lookup.definite_addresses(LOOKUP_TIMEOUT))
-    }
-
-    /// Like [`Route::resolve`], with the caller's lookup of the host's name.
-    pub fn with_lookup(login: &LoginSettings, host: &HostView, lookup: impl FnOnce() -> Option<Vec<IpAddr>>) -> Self {
-        let name = host.name.as_str();
         let effective = effective_config(login, passthrough_args(&login.options), name);
         let Some(hostname) = effective.mapped_hostname(name).map(str::to_owned) else {
-            return Self::by_name(login, host, effective, lookup());
+            return Self::by_name(login, host, effective, finish_lookup(lookup, login, host));
         };
 
         let answer = match hostname.parse::<IpAddr>() {
@@ -100,7 +95,7 @@ impl Route {
         let name = host.name.as_str();
         let is_advertised = |address: &IpAddr| host.addresses.contains(address);
         if login.host_naming == HostNamingMode::Addresses
-            || PendingNameLookups::start([name]).addresses(LOOKUP_TIMEOUT).iter().any(is_advertised)
+            || finish_lookup(PendingNameLookups::start([name]), login, host).iter().flatten().any(is_advertised)
         {
             let options = if login.host_naming == HostNamingMode::Addresses {
                 vec!["-o".into(), host_key_alias_option(name)]
@@ -121,7 +116,6 @@ impl Route {
                 } else {
                     NameStatus::Verified
                 },
-                awaits_lookup: false,
                 target_without_addresses: ProbeTarget::Unreachable,
                 forwardings_to_unverified_host: Vec::new(),
                 probe_addresses: Ok(Vec::new()),
@@ -170,7 +164,20 @@ impl Route {
             return Self { name_status: NameStatus::Verified, ..route };
         }
 
-        let address = address_in_family(host, effective.family);
+        // A member can list another host's address as its own, so ssh must connect to exactly the remembered one.
+        let remembered_address = match (&login.known_names, answer.as_deref()) {
+            (Some(names), None | Some([])) => {
+                names.addresses(host).into_iter().find(|address| effective.family.contains(address))
+            }
+            _ => None,
+        };
+        let name_status = match (remembered_address, answer) {
+            (Some(_), _) => NameStatus::Remembered,
+            (None, Some(_)) => NameStatus::Mismatched,
+            (None, None) => NameStatus::Unanswered,
+        };
+
+        let address = remembered_address.or(address_in_family(host, effective.family));
         let host_address = address.unwrap_or(host.address);
         let mut options = vec!["-o".into(), format!("HostName={host_address}").into()];
         if effective.host_key_alias.is_none() {
@@ -180,7 +187,7 @@ impl Route {
         let forwardings_to_unverified_host = effective.sensitive_forwardings.clone();
         Self {
             options,
-            name_status: if answer.is_some() { NameStatus::Mismatched } else { NameStatus::Unanswered },
+            name_status,
             forwardings_to_unverified_host,
             // The address may select other `Match` blocks. A failure is kept, because it may have hidden a `HostName`.
             config: effective.has_failed.then(|| effective.clone()),
@@ -203,13 +210,21 @@ impl Route {
             port,
             keep_alive,
             name_status: NameStatus::Configured,
-            awaits_lookup: false,
             target_without_addresses: ProbeTarget::Unreachable,
             forwardings_to_unverified_host: Vec::new(),
             probe_addresses: skip_probe_reason.map_or(Ok(addresses), Err),
             config: Some(effective),
         }
     }
+}
+
+/// Waits for the lookup of the host's name, and remembers its answer for later jobs.
+fn finish_lookup(lookup: PendingNameLookups, login: &LoginSettings, host: &HostView) -> Option<Vec<IpAddr>> {
+    let answer = lookup.definite_addresses(LOOKUP_TIMEOUT)?;
+    if let Some(names) = &login.known_names {
+        names.record(host, &answer);
+    }
+    Some(answer)
 }
 
 /// Returns the host's first address in `family`, preferring the advertised one.

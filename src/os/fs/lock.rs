@@ -1,12 +1,17 @@
 //! An exclusive file lock, which the kernel releases however the process ends.
 
-use std::fs::{File, OpenOptions};
-use std::io;
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs::{DirBuilder, File, OpenOptions};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
+use std::time::Duration;
+use std::{io, thread};
 
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg, OFlag};
+
+use crate::os::clock;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The lock is held until this value is dropped.
 #[derive(Debug)]
@@ -31,4 +36,18 @@ pub fn try_acquire(path: &Path) -> io::Result<Option<Lock>> {
         Err((_, Errno::EWOULDBLOCK)) => Ok(None),
         Err((_, errno)) => Err(errno.into()),
     }
+}
+
+/// Creates and locks a directory, which needs no lock service on NFS. Returns `None` if the work that needs the lock
+/// `is_done`, or if the lock cannot be had in time.
+pub(crate) fn wait_for_directory(path: &Path, timeout: Duration, is_done: impl Fn() -> bool) -> Option<Lock> {
+    let deadline = clock::now().after(timeout);
+    while !is_done() && clock::now() < deadline {
+        DirBuilder::new().recursive(true).mode(0o700).create(path).ok()?;
+        match Flock::lock(File::open(path).ok()?, FlockArg::LockExclusiveNonblock) {
+            Err((_, Errno::EWOULDBLOCK)) => thread::sleep(POLL_INTERVAL),
+            result => return Some(Lock { _guard: result.ok()? }),
+        }
+    }
+    None
 }

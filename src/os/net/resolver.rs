@@ -1,9 +1,9 @@
 //! Resolves names through the system's name service, with a timeout.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use crossbeam::channel::{self, Receiver};
 
@@ -11,6 +11,9 @@ use crate::os::threads;
 
 /// The number of lookup threads. At 5 ms per lookup, a thousand names take 0.2 s.
 const RESOLVER_THREADS_MAX: usize = 32;
+
+/// The pause before a temporary failure is retried.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// `EAI_AGAIN` in the words of glibc and musl. The standard library reports only the text, which is never translated here.
 const TRY_AGAIN_MESSAGES: [&str; 2] = ["Temporary failure in name resolution", "Try again"];
@@ -64,7 +67,7 @@ impl PendingNameLookups {
     }
 
     /// Like [`Self::wait_for_answers`], without the temporary failures.
-    pub fn definite_answers(self, timeout: Duration) -> impl Iterator<Item = (String, Vec<IpAddr>)> {
+    fn definite_answers(self, timeout: Duration) -> impl Iterator<Item = (String, Vec<IpAddr>)> {
         self.wait_for_answers(timeout)
             .filter(|(_, result)| !result.as_ref().is_err_and(is_temporary))
             .map(|(name, result)| (name, canonical_ips(result)))
@@ -83,6 +86,21 @@ pub fn resolve_all(names: BTreeSet<String>, timeout: Duration) -> BTreeMap<Strin
         .wait_for_answers(timeout)
         .map(|(name, result)| (name, canonical_ips(result)))
         .collect()
+}
+
+/// Like [`resolve_all`], but starts the lookups in the given order, and retries a temporary failure once before it omits the name.
+pub(crate) fn resolve_with_retry(names: &[&str], timeout: Duration) -> BTreeMap<String, Vec<IpAddr>> {
+    let started = Instant::now();
+    let mut answers: BTreeMap<_, _> = PendingNameLookups::start(names.to_vec()).definite_answers(timeout).collect();
+
+    let missing: Vec<&str> = names.iter().copied().filter(|name| !answers.contains_key(*name)).collect();
+    if !missing.is_empty()
+        && let Some(time_left) = timeout.checked_sub(started.elapsed() + RETRY_PAUSE)
+    {
+        thread::sleep(RETRY_PAUSE);
+        answers.extend(PendingNameLookups::start(missing).definite_answers(time_left));
+    }
+    answers
 }
 
 fn canonical_ips(result: io::Result<Vec<SocketAddr>>) -> Vec<IpAddr> {

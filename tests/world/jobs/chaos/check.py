@@ -15,6 +15,7 @@ STOP_SECONDS = 10
 LEAD_SECONDS = 10
 NEVER = float("inf")
 MINIMAL_ENVIRONMENT_NOTICE = "only a minimal environment"
+DNS_OUTAGES = ["dns_lost", "dns_fails", "partition"]
 FOREGROUND_STATES = {0: "done", 124: "timeout", 137: "lost", 143: "cancelled", 255: "lost"}
 
 
@@ -345,13 +346,16 @@ def refused_jobs(history):
 
 
 def began_queue_without_dns(history: History, job: Job) -> bool:
-    """A queue that has never verified a name cannot tell an outage from a lab without DNS, so it waits only briefly."""
+    """Whether DNS failed at the job's start, and a fault had also kept the user's first detached job from storing the names."""
     started = job.runs[0].start
-    since = started - LEAD_SECONDS
-    runs = [run for other in history.jobs.values() if other.is_detached and other.user == job.user for run in other.runs]
-    if any(run.has_variable and run.start < since for run in runs):
+    if not history.had([*DNS_OUTAGES, "dns_slow"], [job.origin], started - LEAD_SECONDS, started):
         return False
-    return history.had(["dns_lost", "dns_fails", "partition"], [job.origin], since, started)
+
+    jobs = [other for other in history.jobs.values() if other.is_detached and other.user == job.user]
+    first_submitted = min(other.submitted for other in jobs)
+    first_started = min(run.start for other in jobs for run in other.runs)
+    targets = [job.origin, f"/home/{job.user}"]
+    return history.had([*DNS_OUTAGES, "no_space", "no_inodes"], targets, first_submitted, first_started)
 
 
 def lost_variables(history: History) -> Iterator[tuple[list[Job], str]]:

@@ -16,11 +16,25 @@ static int is_active(const char *fault, const char *name) {
     return access(all, F_OK) == 0 || access(one, F_OK) == 0;
 }
 
+static void note_lookup(const char *name) {
+    FILE *file = fopen("/tmp/lookups", "a");
+
+    if (file != NULL) {
+        fprintf(file, "%s\n", name);
+        fclose(file);
+    }
+}
+
 int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints, struct addrinfo **result) {
     __typeof__(getaddrinfo) *original = dlsym(RTLD_NEXT, "getaddrinfo");
 
     if (name == NULL || strncmp(name, "node", 4) != 0 || (hints != NULL && hints->ai_flags & AI_NUMERICHOST)) {
         return original(name, service, hints, result);
+    }
+    if (is_active("silent", name)) {
+        note_lookup(name);
+        sleep(30);
+        return EAI_AGAIN;
     }
     if (is_active("slow", name)) {
         sleep(is_active("slower", name) ? 5 : 2);

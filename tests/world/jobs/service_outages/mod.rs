@@ -35,12 +35,77 @@ fn late_answer_must_name_the_host() {
 
 #[test]
 fn sweep_outlasts_dns_outage() {
-    run("sweep_outlasts try-again");
+    run("sweep_ignores try-again");
 }
 
 #[test]
-fn lasting_dns_outage_ends_the_wait() {
-    run("lasting_dns_outage_ends_the_wait");
+fn jobs_spread_during_dns_outage() {
+    run("jobs_spread_during_dns_outage");
+}
+
+#[test]
+fn jobs_spread_during_directory_outage() {
+    run("jobs_spread_during_directory_outage");
+}
+
+#[test]
+fn first_job_outlasts_dead_name_server() {
+    run("first_job_outlasts_dead_name_server");
+}
+
+#[test]
+fn silent_dns_costs_one_wait() {
+    run("silent_dns_costs_one_wait");
+}
+
+#[test]
+fn nameless_host_gets_notice() {
+    run("nameless_host_gets_notice");
+}
+
+#[test]
+fn moved_name_is_forgotten() {
+    run("moved_name_is_forgotten");
+}
+
+#[test]
+fn remembered_name_keeps_its_address() {
+    run("remembered_name_keeps_its_address");
+}
+
+#[test]
+fn remembered_name_gets_no_agent() {
+    run("remembered_name_gets_no_agent");
+}
+
+#[test]
+fn deleted_record_expires() {
+    run("deleted_record_expires");
+}
+
+#[test]
+fn jobs_spread_after_names_expire() {
+    run("jobs_spread_after_names_expire");
+}
+
+#[test]
+fn waiting_job_renews_names() {
+    run("waiting_job_renews_names");
+}
+
+#[test]
+fn remembered_account_is_not_another() {
+    run("remembered_account_is_not_another");
+}
+
+#[test]
+fn failed_config_query_is_repeated() {
+    run("failed_config_query_is_repeated");
+}
+
+#[test]
+fn damaged_names_are_ignored() {
+    run("damaged_names_are_ignored");
 }
 
 #[test]
@@ -60,7 +125,7 @@ fn unknown_host_name_stalls_no_queue() {
 
 #[test]
 fn sweep_outlasts_failed_account_lookup() {
-    run("sweep_outlasts no-user.peermon");
+    run("sweep_ignores no-user.peermon");
 }
 
 #[test]

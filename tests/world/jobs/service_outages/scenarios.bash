@@ -2,6 +2,7 @@
 # Extends broken_hosts.bash. Each scenario is one test of mod.rs, which provides the source of the preloaded library.
 
 QUEUE=$RECORDS/queue/node2
+KNOWN_NAMES=$ADA/.local/state/peermon/known-names/node2
 
 # start_faulty_network GPUS...: the faults of faults.c affect the user's commands, but not the daemons or sshds.
 start_faulty_network() {
@@ -28,6 +29,54 @@ got_variable() {
         log_has "$id" .
         same "$(<"peermon-$id.out")" 0.5
     done
+}
+
+# got_notice TEXT ID...
+got_notice() {
+    local id
+    for id in "${@:2}"; do
+        log_has "$id" unset
+        log_has "$id" "minimal environment, because .*$1"
+    done
+}
+
+# pass_hours COUNT: for the stored names. A shifted clock would also disturb the daemons.
+pass_hours() {
+    python3 - "$KNOWN_NAMES" "$1" <<'END_OF_PYTHON'
+import json, pathlib, sys
+path = pathlib.Path(sys.argv[1])
+contents = json.loads(path.read_text())
+for entry in contents["hosts"].values():
+    for key in ["answered_at", "refreshed_at"]:
+        entry[key] = max(0, entry[key] - 3600 * int(sys.argv[2]))
+path.write_text(json.dumps(contents))
+END_OF_PYTHON
+}
+
+# start_desktop_network: the submitting host takes jobs too, as do hosts 3 and 4.
+start_desktop_network() {
+    start_faulty_network 0 0
+    stop_daemon 2
+    spawn_daemon 2 peermon --no-tcp --port 2004 --client-port 2 --advertise "$NET.2" --name node2
+    eventually has_hosts 3
+    as_ada mkdir placed
+    # shellcheck disable=SC2016 # the job expands it
+    printf '#!/bin/sh\nhostname >placed/$PEERMON_JOB_ID\nprintenv RATE || echo unset\n' >report
+}
+
+# submit_spread COUNT: sets `ids` to jobs without reservations.
+submit_spread() { mapfile -t ids < <(for _ in $(seq "$1"); do submit -- ./report; done); }
+
+# have_spread: checks that the jobs in `ids` have used every host, and sets `remote_ids` to those that needed ssh.
+have_spread() {
+    local id
+    remote_ids=()
+    for id in "${ids[@]}"; do
+        log_has "$id" .
+        eventually test -s "placed/$id"
+        [ "$(<"placed/$id")" = node2 ] || remote_ids+=("$id")
+    done
+    same "$(cd placed && sort -u "${ids[@]}" | xargs)" 'node2 node3 node4'
 }
 
 # queue_sweep [OPTION...]: sets `ids` to three jobs that wait until the file `finish` exists.
@@ -65,6 +114,8 @@ slow_lookup_keeps_environment() {
     # sshd penalises a connection that ends without a login.
     omits 'Connection closed' cat "$LAB_DIR"/sshd-*.log
     omits 'Connection reset' cat "$LAB_DIR"/sshd-*.log
+    on 2 peermon run -- printenv RATE
+    rm "$KNOWN_NAMES"
     exits 1 'got no answer' on 2 peermon run -- printenv RATE
 }
 
@@ -82,6 +133,7 @@ slow_lookups_reach_the_working_host() {
 short_wait_limit_is_no_failure() {
     start_faulty_network 0
     got_variable "$(submit -- ./report)"
+    pass_hours 73
     begin try-again
     id=$(submit --wait 15 -- ./report)
     ends_with 0 "$id"
@@ -91,25 +143,194 @@ short_wait_limit_is_no_failure() {
 late_answer_must_name_the_host() {
     start_faulty_network 0
     got_variable "$(submit -- ./report)"
+    pass_hours 1
     begin slow
     echo "$NET.9 node3" >"$LAB_DIR/2/hosts"
-    id=$(submit -- ./report)
-    log_has "$id" unset
-    log_has "$id" 'does not resolve to that host'
+    got_notice node3 "$(submit -- ./report)"
 }
 
-lasting_dns_outage_ends_the_wait() {
+# sweep_ignores FAULT: the jobs are queued before the outage, and start during it.
+sweep_ignores() {
     start_faulty_network 1
     queue_sweep
-    begin try-again
+    begin "$1"
     touch finish
-    eventually has_met_fault
-    test ! -e "peermon-${ids[0]}.out"
+    got_variable "${ids[@]}"
+}
 
-    sleep 110
-    for id in "${ids[@]}"; do
-        log_has "$id" unset
-        log_has "$id" 'lookup of node3 got no answer'
+# The earlier job runs on the submitting host, so it needs no name itself.
+jobs_spread_during_dns_outage() {
+    start_desktop_network
+    got_variable "$(submit --where 'name == node2' -- ./report)"
+    for fault in try-again no-name silent; do
+        begin $fault
+        pass_hours 1
+        submit_spread 9
+        have_spread
+        got_variable "${ids[@]}"
+        on 2 peermon run --where 'name == node4' -- printenv RATE
+        on 2 peermon run --where 'name == node3' --no-probe -- printenv RATE
+        repair
+    done
+}
+
+jobs_spread_during_directory_outage() {
+    start_desktop_network
+    got_variable "$(submit -- ./report)"
+    begin no-user
+    submit_spread 9
+    eventually grep -q 'cannot look up your account' "$QUEUE/log"
+    sleep 5
+    repair
+    have_spread
+    got_variable "${ids[@]}"
+}
+
+first_job_outlasts_dead_name_server() {
+    start_faulty_network 0 0
+    begin slow
+    begin slower
+    got_variable "$(submit -- ./report)" "$(submit -- ./report)"
+}
+
+# Only a refresh looks up the drained host.
+silent_dns_costs_one_wait() {
+    start_desktop_network
+    add_host 5 0
+    on 5 peermon drain --reason repairs
+    eventually has_hosts 1 --all --where 'name == node5'
+    install -m 666 /dev/null /tmp/lookups
+    begin silent
+    submit_spread 20
+    have_spread
+    got_notice 'got no answer' "${remote_ids[@]}"
+    same "$(grep -c node5 /tmp/lookups)" 1
+}
+
+# systemd-resolved answers "try again" for a name without a dot that it does not know.
+nameless_host_gets_notice() {
+    start_faulty_network 0 0
+    begin try-again.node4
+    got_variable "$(submit --where 'name == node3' -- ./report)"
+    got_notice 'lookup of node4 got no answer' "$(submit --where 'name == node4' -- ./report)"
+}
+
+moved_name_is_forgotten() {
+    start_faulty_network 0
+    got_variable "$(submit -- ./report)"
+    echo "$NET.9 node3" >"$LAB_DIR/2/hosts"
+    got_notice 'does not resolve to that host' "$(submit -- ./report)"
+    begin try-again
+    got_notice 'got no answer' "$(submit -- ./report)"
+}
+
+lists_both_addresses() { on 2 peermon query --json | tr -d ' \n' | grep -qF "[\"$NET.3\",\"$NET.4\"]"; }
+
+# Host 3 takes the name of host 4, and gets its address on an interface that leads nowhere.
+remembered_name_keeps_its_address() {
+    start_faulty_network 0 0
+    got_variable "$(submit --where 'name == node4' -- ./report)"
+    stop_daemon 3
+    stop_daemon 4
+    on 3 sh -c 'echo 1 >/proc/sys/net/ipv4/conf/all/arp_ignore'
+    on 3 ip link add spare0 up type veth peer name spare1
+    on 3 ip link set spare1 up
+    add_address 3 spare0 "$NET.4/31"
+    spawn_daemon 3 peermon --no-tcp --port 2006 --client-port 3 --advertise "$NET.3" --name node4
+    eventually lists_both_addresses
+
+    begin try-again
+    same "$(on 2 peermon run -- hostname)" node4
+    omits Accepted cat "$LAB_DIR/sshd-3.log"
+}
+
+remembered_name_gets_no_agent() {
+    start_faulty_network 0
+    echo 'ForwardAgent yes' >>"$ADA/.ssh/config"
+    eval "$(as_ada ssh-agent)"
+    on 2 peermon run -- printenv SSH_AUTH_SOCK
+    begin try-again
+    on 2 peermon run -- printenv RATE
+    exits 1 'disabled ForwardAgent' on 2 peermon run -- printenv SSH_AUTH_SOCK
+}
+
+deleted_record_expires() {
+    start_faulty_network 0
+    got_variable "$(submit -- ./report)"
+    begin no-name
+    pass_hours 71
+    got_variable "$(submit -- ./report)"
+    pass_hours 2
+    got_notice 'does not resolve to that host' "$(submit -- ./report)"
+}
+
+jobs_spread_after_names_expire() {
+    start_desktop_network
+    got_variable "$(submit -- ./report)"
+    pass_hours 73
+    begin try-again
+    submit_spread 9
+    have_spread
+    got_notice 'got no answer' "${remote_ids[@]}"
+}
+
+has_recent_answer() {
+    python3 -c 'import json, sys, time; exit(time.time() - json.load(sys.stdin)["hosts"]["node3"]["answered_at"] > 3600)' <"$KNOWN_NAMES"
+}
+
+waiting_job_renews_names() {
+    start_faulty_network 1
+    queue_sweep
+    pass_hours 73
+    eventually has_recent_answer
+    begin no-name
+    touch finish
+    got_variable "${ids[@]}"
+}
+
+remembered_account_is_not_another() {
+    start_faulty_network 0
+    create_account bob 2001
+    cp "$ADA/.ssh/id_ed25519.pub" /home/bob/.ssh/
+    got_variable "$(submit -- ./report)"
+    begin no-user.peermon
+    on 2 peermon run -- printenv RATE
+    on 2 peermon run -l ada -- printenv RATE
+    exits 1 'another account (bob)' on 2 peermon run -l bob -- printenv RATE
+}
+
+# ssh -G fails once, as if the directory returned just before the login.
+failed_config_query_is_repeated() {
+    start_faulty_network 1
+    printf '#!/bin/sh\ncase " $* " in *" -G "*) rm failure 2>/dev/null && exit 255 ;; esac\nexec /usr/bin/ssh "$@"\n' >/tmp/bin/ssh
+    chmod +x /tmp/bin/ssh
+    # This keeps the configuration out of the cache.
+    echo 'Match exec true' >>"$ADA/.ssh/config"
+    queue_sweep
+    touch failure finish
+    got_variable "${ids[@]}"
+    test ! -e failure
+}
+
+damaged_names_are_ignored() {
+    start_faulty_network 0
+    got_variable "$(submit -- ./report)"
+    future='{"hosts":{"node3":{"addresses":["'$NET.3'"],"answered_at":18446744073709551615,"refreshed_at":0}}}'
+    for text in '' '{"hosts":{"node3":' '[1, 2]' $'\xff\xfe\x01' "$future"; do
+        printf %s "$text" >"$KNOWN_NAMES"
+        begin try-again
+        exits 1 'got no answer' on 2 peermon run -- printenv RATE
+        repair
+        on 2 peermon run -- printenv RATE
+        begin try-again
+        on 2 peermon run -- printenv RATE
+        repair
+    done
+
+    for create in mkfifo mkdir; do
+        rm "$KNOWN_NAMES"
+        as_ada $create "$KNOWN_NAMES"
+        got_variable "$(submit -- ./report)"
     done
 }
 
