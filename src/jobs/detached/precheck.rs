@@ -6,7 +6,7 @@ use std::path::Path;
 use super::logins::{LoginHistory, LoginKey};
 use super::queue::Queue;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::render::fold::fold_host_names;
+use crate::cli::render::fold::fold_with_domains;
 use crate::client::HostTable;
 use crate::jobs::caller::foreground::NoopLaunchObserver;
 use crate::jobs::caller::host_search::{CheckResult, FailedHost, GiveUp, HostSearch};
@@ -107,7 +107,7 @@ pub(super) fn check(
     let is_direct = search.launcher.is_direct(host.id);
     warn_about_failed_hosts(&failed_hosts, is_direct, plan);
     if !unknown_hosts.is_empty() {
-        let names = fold_host_names(unknown_hosts.iter().map(String::as_str));
+        let names = fold_with_domains(unknown_hosts.iter().map(String::as_str));
         plan.warn_once(format_args!("skipping hosts with unknown keys: {names}; run 'peermon ssh-config prepare'"));
     }
     if !is_direct {
