@@ -1,4 +1,5 @@
-//! The remote commands that start a supervisor or a GPU session.
+//! Builds the shell commands that ssh runs on a job's host. Each finds a compatible peermon there and executes
+//! `peermon hold`, for example to start the job's supervisor.
 
 use std::ffi::OsString;
 use std::fs;
@@ -67,7 +68,7 @@ pub(crate) fn job_control_command(shared_network_owner: Option<&str>) -> String 
     build_remote_launch_script(DETACH_PROTOCOL_VERSION, shared_network_owner, "", "job", "exit 0", &[])
 }
 
-/// Builds that cannot detach a job cannot reach the daemon of a shared network either.
+/// A shared network needs the detach protocol, because older builds cannot reach its daemon.
 fn required_protocol_version(shared_network_owner: Option<&str>) -> &'static str {
     if shared_network_owner.is_some() { DETACH_PROTOCOL_VERSION } else { RESERVATION_PROTOCOL_VERSION }
 }
@@ -79,7 +80,11 @@ fn stat_owner_check(uid: u32) -> (&'static str, String) {
     privileges::name_of_user(uid).filter(is_shell_safe).map_or_else(|| ("%u", uid.to_string()), |name| ("%U", name))
 }
 
-/// The caller's own path is tried last, and only if the file has the same owner there: in `/tmp` anyone could create it.
+/// Builds a script that executes `peermon hold ACTION` with the first executable that reports `version`, and runs
+/// `fallback_script` if there is none.
+///
+/// It tries the usual locations, and then the caller's own path. That file must have the same owner on both hosts,
+/// because anyone could create it in `/tmp`.
 fn build_remote_launch_script(
     version: &str,
     shared_network_owner: Option<&str>,

@@ -38,7 +38,7 @@ const ENCLOSING_JOB_VARS: &str = "PEERMON_JOB* PEERMON_RESERVATION PEERMON_BACKG
     OMPI_MCA_orte_* TORCHELASTIC_* LOCAL_RANK GROUP_RANK LOCAL_WORLD_SIZE \
     APPTAINERENV_PEERMON_GPUS SINGULARITYENV_PEERMON_GPUS";
 
-/// Those of them that are the user's own settings, unless the caller is an MPI rank.
+/// The exceptions to that list: they are the user's own settings, unless the caller is an MPI rank.
 const MPI_PARAMETER_VARS: &str = "PMIX_MCA_* OMPI_MCA_orte_*";
 
 /// Any of these shows that the caller is a rank of a parallel job.
@@ -143,7 +143,7 @@ pub(crate) struct CallerEnvironment {
     pub process: ProcessSettings,
     /// What a job also inherits if it starts without ssh.
     pub local: Option<ProcessContext>,
-    /// The parts of that which the queue could not provide.
+    /// Describes the limits, priority or groups of the submitter that a queued job cannot get on this host.
     pub local_shortfall: Option<String>,
 }
 
@@ -257,7 +257,8 @@ impl CallerEnvironment {
     }
 }
 
-/// Whether a variable whose name also suits a user's own parameter was set by a launcher or a login.
+/// Whether a launcher or a login has set this variable. A name such as `RANK` or `HOST` may also be the user's own
+/// parameter, which the job must get.
 fn describes_caller(name: &OsStr, value: &OsStr) -> bool {
     match name.to_str() {
         Some("RANK" | "WORLD_SIZE") => RANK_MARKER_VARS.split(' ').any(|marker| env::var_os(marker).is_some()),

@@ -32,7 +32,7 @@ pub(crate) enum JobRankMode {
     Ranks { gpus_per_host: Option<usize> },
 }
 
-/// What a detached job adds to its launch.
+/// The hooks through which a detached job records its start, and shares the results of logins with other queued jobs.
 pub(crate) trait LaunchObserver {
     /// Called when `hosts` are ready, with the supervisor that will keep the job, if any. The command starts only if it returns
     /// true.
@@ -55,7 +55,7 @@ pub(crate) trait LaunchObserver {
     /// Adds a line to the log of a job on several hosts, if the current attempt starts it.
     fn add_log_notice(&self, _: String) {}
 
-    /// Adds a line to the job's story.
+    /// Adds a line to the history that `peermon jobs ID` shows.
     fn record_event(&self, _event: &str, _cause: &str) {}
 
     /// The record of a detached job.
@@ -64,7 +64,7 @@ pub(crate) trait LaunchObserver {
     }
 }
 
-/// Observes a job whose caller stays.
+/// The observer of a job that is not detached.
 pub(crate) struct NoopLaunchObserver;
 
 impl LaunchObserver for NoopLaunchObserver {
@@ -106,7 +106,8 @@ pub(crate) fn run(
         matches!(outcome, JobOutcome::Detached)
             || matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_) | JobEnd::TimeLimit))
     });
-    // An older supervisor never takes over a grant without GPUs. Detached jobs always have a newer one.
+    // Return the grants (the hosts' reservations for this job), unless the supervisor is sure to have taken them over.
+    // An older supervisor never takes over one without GPUs, but detached jobs always have a newer supervisor.
     let may_have_unheld_grant = plan.request.resources.gpus == 0 && plan.spec.detachment.is_none();
     if plan.request.hosts > 1 || !has_command_run || may_have_unheld_grant || is_signalled {
         search.requester.release(search.launcher.query(), |_| true);

@@ -1,4 +1,11 @@
-//! Finds the hosts for each attempt to start a job, and carries out the steps of the start policy in between.
+//! Finds the hosts for each attempt to start a job, and reacts to an attempt that started nothing.
+//!
+//! `connect` returns the hosts to log in to. If the job does not start there, `recover` asks the start policy for each
+//! host's `NextStep`: retry, avoid or exclude the host, or give up. If the job itself may be at fault, as with a
+//! missing program, another host must first pass a *check*, which is a login that starts nothing.
+//!
+//! A *sweep job* is one that may wait, and is detached or has no terminal as input. A host declines such jobs after
+//! several have failed there. See `docs/internals/dispatch.md`.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -193,8 +200,9 @@ impl<'a> HostSearch<'a> {
         }
     }
 
-    /// Whether `ssh -G` has failed for a queued job because the user directory is away, or was away a moment ago. The login
-    /// would then fail too, or would succeed without the job's environment.
+    /// Whether a queued job should wait because `ssh -G` has failed in an outage of the user directory (such as LDAP).
+    /// The account is then still missing, or a second `ssh -G` works. The login would fail too, or lose the job's
+    /// environment.
     fn has_met_directory_outage(&self, connection: &mut Connection) -> bool {
         let Some(ssh) = &mut connection.ssh else { return false };
         let may_wait = self.mode() == StartMode::Queued && self.requester.may_wait() && self.was_account_known();
@@ -221,6 +229,7 @@ impl<'a> HostSearch<'a> {
         self.record_login(host, false);
     }
 
+    /// Fills in what the host needs to decide whether it declines the job.
     fn describe_sweep_job(&mut self, Connection { host, sweep, .. }: &mut Connection) {
         if !self.plan.is_sweep_job {
             return;
@@ -314,7 +323,8 @@ impl<'a> HostSearch<'a> {
     fn require_other_host(&mut self, failed: &FailedHost) -> Result<(), GiveUp> {
         let give_up = || GiveUp::NoHost(failed.status.clone());
         let table = self.launcher.query().fetch_host_table().map_err(|_| give_up())?.table;
-        // Hosts that cannot start jobs are idle, so the busy ones are the most likely to work.
+        // Check the worst-ranked hosts first: a host that cannot start jobs is idle, so busy ones are more likely to
+        // work.
         let hosts: Vec<&HostView> = self.possible_hosts(&table).into_iter().rev().collect();
         let remaining_count = hosts.iter().filter(|host| self.should_check(host)).count();
         if self.mode() == StartMode::Foreground && remaining_count < self.requester.host_count() {
@@ -362,7 +372,7 @@ impl<'a> HostSearch<'a> {
                 outcome = self.check_host(host)?;
             }
 
-            // The ranks of a coordinator do not detach, so a peermon that is too old for the check will do.
+            // A detached job on several hosts runs ordinary ranks, so a peermon that is too old for the check will do.
             let can_run_rank = self.mode() != StartMode::Foreground
                 && self.plan.spec.log().is_none()
                 && matches!(outcome, JobOutcome::NoSupervisor);
@@ -386,7 +396,9 @@ impl<'a> HostSearch<'a> {
             && self.only_host.is_none_or(|only| only == host.id)
     }
 
-    /// Gives up an optional login to this host if it was refused recently. Returns whether it did.
+    /// Starts jobs on this machine without ssh if that login was refused recently. Returns whether it made this change.
+    ///
+    /// The login is optional: it only lets a detached job outlive the desktop session or service that submits it.
     fn skip_refused_local_login(&self, host: NodeId) -> bool {
         let should_skip = self.launcher.local().access(host) == Some(Access::SshIfPossible)
             && (self.mode() == StartMode::Queued || !can_prompt_user())
@@ -492,7 +504,8 @@ impl<'a> HostSearch<'a> {
         Some(FailedHost { host, kind, step, status, concerns_log_file })
     }
 
-    /// Tells the user's interactive logins, unless the job uses another account or no login.
+    /// Stores the result for `smarterSSH`, which ranks refusing hosts last, unless the job uses another account or no
+    /// login.
     pub fn record_login(&self, host: NodeId, was_refused: bool) {
         if self.launcher.login().options.login.is_none() && !self.launcher.is_direct(host) {
             refusals::record_login(&self.launcher.query().settings.environment, host, was_refused);
@@ -561,7 +574,7 @@ impl<'a> HostSearch<'a> {
         Ok(!refusals.is_empty())
     }
 
-    /// If the launcher has failed because it may use no host, that host's failure is the job's.
+    /// If the search has failed because a host is excluded for good, reports that host's failure in place of `failure`.
     fn explain(&self, failure: Failure) -> GiveUp {
         let Some(host) = self.attempts.last_excluded_host() else { return GiveUp::Error(failure) };
         let status = JobStatus { code: self.exit_codes[&host], failure: self.attempts.failures().get(&host).cloned() };

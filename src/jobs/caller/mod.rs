@@ -1,9 +1,10 @@
-//! The side of a job that runs on the caller's host.
+//! The side of a job that runs on the host where it was submitted. Its counterpart is the *supervisor* on the job's
+//! host.
 //!
-//! A [`plan`] becomes a job for each chosen host. `transport` starts ssh with the command line from [`bootstrap`], or a
-//! local supervisor, and [`remote`] controls the job through it.
-//! [`foreground`] runs one job or several `ranks`, on the hosts that [`host_search`] finds.
-//! `start_failure` recognises a failure before the start, after which the job may be tried again.
+//! [`foreground`] runs one job or several `ranks`, on the hosts that [`host_search`] finds. A [`plan`] becomes a job
+//! for each chosen host. `transport` starts its supervisor, locally or through ssh with the command line from
+//! [`bootstrap`], and [`remote`] controls the job through it. `start_failure` recognises a failure before the start,
+//! after which the job may be tried again.
 
 pub mod advice;
 pub mod bootstrap;

@@ -1,4 +1,7 @@
-//! Turns the user's request into a job for one host.
+//! Turns the user's request (`JobPlan`) into a job for one chosen host (`PlacedJob`). This decides how much of the
+//! environment the job gets, which reservation it takes over, and whether it starts through ssh.
+//!
+//! A *sweep* is a series of similar jobs, such as a loop of submissions.
 
 use std::ffi::OsString;
 use std::net::TcpListener;
@@ -75,7 +78,7 @@ pub(crate) struct PlacedJob {
 struct EnvRestriction {
     reason: String,
     account: LoginAccount,
-    /// Whether another lookup could lift it.
+    /// Whether the cause is a failed lookup of the account or host name, which may work later.
     is_temporary: bool,
 }
 
@@ -187,7 +190,8 @@ impl JobPlan {
             spec.lost_after = NEVER_LOST;
         }
 
-        // The submission has made its own lookups, for only one host, so the user may not have seen this notice.
+        // A detached job repeats the notice in its log, because the submission checked only one host and may not have
+        // printed it.
         let log_notice = restriction
             .as_ref()
             .filter(|restriction| restriction.is_temporary || restriction.account == LoginAccount::Own)
@@ -202,7 +206,7 @@ impl JobPlan {
 
         let mut start_messages = Vec::new();
         match restriction {
-            // The login will most probably fail, with a better message.
+            // Print the notice only if the job starts. The login will probably fail, with a better message.
             Some(restriction) if restriction.account == LoginAccount::UnknownToSsh => {
                 start_messages.push(restriction.notice())
             }

@@ -1,6 +1,8 @@
-//! Runs one copy of a job on each of several hosts, all or none.
+//! Runs one copy of a job (a *rank*) on each of several hosts, all or none.
 //!
-//! Each supervisor first takes over its GPUs and enters the directory. No command starts until all have done so.
+//! Each host's supervisor first takes over its GPUs, enters the directory and reports that it is ready. Rank 0 also
+//! offers a free port, on which the ranks meet. No command starts until all are ready, and the first failure stops all
+//! ranks.
 
 use std::sync::Arc;
 use std::{io, thread};
@@ -137,7 +139,7 @@ fn supervise_ranks(
                 }
                 is_stopping = true;
 
-                // This rank never started, but others may have.
+                // This rank never started, but others may have, so the outcome must not claim that nothing ran.
                 let is_partly_started =
                     has_started && matches!(outcome, JobOutcome::Interrupted | JobOutcome::StaleConnection);
                 failures.push((rank, if is_partly_started { JobOutcome::Disconnected } else { outcome }));

@@ -1,4 +1,5 @@
-//! Reads the supervisor's greeting and reports, writes the job's output, and passes the rest on as events.
+//! The thread that reads from a job's supervisor, which runs the command on its host. It skips to the supervisor's
+//! greeting, writes the job's output, and passes other messages to `RemoteJob` as events.
 
 use std::io::{BufRead, BufReader, PipeReader, Read};
 use std::sync::{Arc, Mutex};
@@ -31,7 +32,7 @@ impl ReaderActivity {
     }
 }
 
-/// A process coordinates at most one job with ranks.
+/// The total resource usage of the ranks. It can be global, because a process coordinates at most one job with ranks.
 static RANK_USAGE: Mutex<Option<JobReport>> = Mutex::new(None);
 
 /// What the ranks that have ended have used, if their hosts report it.

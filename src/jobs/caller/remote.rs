@@ -1,6 +1,12 @@
 //! The caller's side of a job: starts its supervisor, relays the streams and watches the connection.
 //!
 //! A [`RemoteJob`] installs no signal handlers and uses only the streams given to it, so one process can control several.
+//!
+//! The *supervisor* runs the command on the job's host. After the login it greets with a banner, receives the
+//! `JobSpec`, reports that it is ready, and starts the command on `ControlMessage::Start`. Both sides send heartbeats,
+//! and give the job up after `lost_after` without one.
+//!
+//! The outcome tells whether the command may have started, because only a job that has not may be tried again.
 
 use std::io::{self, BufReader, PipeWriter};
 use std::sync::{Arc, Mutex};
@@ -49,7 +55,8 @@ const STALLED_OUTPUT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time for ssh to exit by itself once the job is over.
 const SSH_EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A job cannot avoid such a connection by itself, because a new login may need a password or a second factor.
+/// Printed if a job loses a connection that it shared with the user's own ssh. Jobs use such a connection by default,
+/// because a new login may need a password or a second factor.
 const SHARED_CONNECTION_WARNING: &str = "the job shared the connection of another ssh login (ControlMaster), and ends if that \
     ssh does; to keep jobs independent, use --detach or -o ControlPath=none";
 
@@ -284,7 +291,7 @@ impl RemoteJob {
         outcome
     }
 
-    /// Returns `None` if ssh has ended before the supervisor greeted.
+    /// Handles events until the job ends or is given up. Returns `None` if ssh has ended before the supervisor greeted.
     fn monitor_until_job_ends(&mut self, mut notify: impl FnMut(JobNotice)) -> Option<JobOutcome> {
         let mut is_contact_lost = false;
         let mut stop: Option<(Signal, Timestamp)> = None;
@@ -295,6 +302,8 @@ impl RemoteJob {
             let now = clock::now();
             let activity = self.reader_activity.load();
             let ReaderActivity { last_contact_time, is_writing } = activity;
+            // Silence does not count while the reader is blocked on the job's output, because it then reads no
+            // heartbeats.
             let may_be_silent = is_writing || self.spec.lost_after == NEVER_LOST;
             let time_since_contact = if may_be_silent { Duration::ZERO } else { now.since(last_contact_time) };
             let is_heartbeat_overdue = time_since_contact >= HEARTBEAT_TIMEOUT;

@@ -21,7 +21,7 @@ pub(super) struct SessionStreams {
 }
 
 pub(super) enum Session {
-    /// With a slot, ssh leaves its connection there.
+    /// A new ssh process. If it has a slot in the connection pool, it leaves a master process there for later jobs.
     Login(Child, Option<ConnectionSlot>),
     Reused(ControlClient, ConnectionSlot),
     /// The supervisor's input is a socket, which can be shut down while another thread still writes to it.
@@ -86,8 +86,10 @@ impl Session {
         }
     }
 
-    /// Ends the session and returns ssh's exit code. Unless it `is_abandoned`, it gets time to end by itself. Only a session that
-    /// does so leaves its connection to the next job. `wait_for_eof` waits briefly for the end of the error stream.
+    /// Ends the session and returns ssh's exit code. Unless the session `is_abandoned`, it first gets time to end by
+    /// itself. Its connection stays in the pool only if the code is 0.
+    ///
+    /// `wait_for_eof` waits briefly for the end of the error stream.
     pub fn close(self, is_abandoned: bool, wait_for_eof: impl Fn()) -> Option<i32> {
         let (code, slot) = match self {
             Self::Login(mut ssh, slot) => {

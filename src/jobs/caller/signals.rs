@@ -67,7 +67,7 @@ impl SignalRelay {
         self.state().cleanup = Some(Box::new(cleanup));
     }
 
-    /// Sets what the message about a signal names. Without a subject there is no message.
+    /// Sets the JOB in the message "received SIGINT; stopping JOB". With `None`, that message is not printed.
     pub fn set_job_description(&self, job_description: Option<String>) {
         self.state().job_description = job_description;
     }

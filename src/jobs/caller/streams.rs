@@ -53,7 +53,7 @@ pub(super) fn write_flushed(mut writer: impl Write, bytes: &[u8]) -> io::Result<
     writer.flush()
 }
 
-/// Sends one chunk of input for each permit.
+/// Sends one chunk of input each time that the job's host requests one.
 pub(super) fn forward_input(
     mut input: impl Read,
     is_terminal: bool,

@@ -1,4 +1,5 @@
-//! Starts a job's supervisor: on this machine, or through an ssh connection that only the job's own rules end.
+//! Starts the supervisor that runs a job: as a child on this machine, or through ssh. It overrides the user's ssh
+//! settings that could end or disturb the job, such as keep-alives, forwardings and `RemoteCommand`.
 
 use std::cell::Cell;
 use std::ffi::OsString;
