@@ -1,7 +1,8 @@
-//! Cancels any number of waiting jobs with a fixed number of syncs.
+//! Cancels any number of waiting jobs with a fixed number of disk syncs.
 //!
-//! The ids are first announced in one durable file below `queue/.cancelled`. No job in it starts, so the running jobs can be
-//! stopped before the records are written. If the command does not get that far, a runner writes them.
+//! `announce` first writes all ids to one durable file below `queue/.cancelled`. No job in that file starts, so
+//! `cancel` can stop the running jobs before `apply` writes each waiting job's record. If `cancel` dies in between, the
+//! queue's runner writes the records.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -48,7 +49,8 @@ impl<'a> Cancellation<'a> {
         self.jobs.iter().any(|(job, _)| *job == id)
     }
 
-    /// Ends the pauses of the hosts that the jobs wait for. Call it before the jobs leave their queues.
+    /// Lets the hosts that these jobs were avoiding be tried again soon: a cancellation suggests that the failures
+    /// there were the user's mistake. Call it before the jobs leave their queues.
     pub fn end_pauses(&self) {
         let mut names = BTreeSet::new();
         for queue in self.queues() {
@@ -103,7 +105,8 @@ impl<'a> Cancellation<'a> {
     }
 }
 
-/// Writes one end, and links the other records to it.
+/// Writes the end record of one job, the `original`, and links the other jobs to that file, which saves a sync for
+/// each.
 struct EndWriter<'a> {
     store: &'a JobStore,
     end: EndRecord,

@@ -1,4 +1,7 @@
-//! The Kerberos ticket with which waiting jobs log in. A new runner copies that of its parent, and later commands pass theirs.
+//! Keeps a Kerberos ticket for waiting jobs, which may have to log in after their user has logged out.
+//!
+//! The queue's background process, the runner, copies the ticket of the command that starts it. Later commands refresh
+//! the copy.
 
 use std::io;
 use std::path::Path;
@@ -59,7 +62,9 @@ pub(super) fn check_ticket_lifetime(submission: &Submission, queue: &Queue, cons
     warn_once(queue, console, &format!("{:?}", (ticket, ticket.is_valid(), limit)), &warning);
 }
 
-/// The cache that the runner gives to a launch process in place of the submitter's.
+/// Chooses the ticket cache for a job's launch process: the runner's copy if there is one, and otherwise the
+/// submitter's cache. If that is unusable, the cache of the command that last resumed jobs replaces it, given a valid
+/// ticket for the same principal.
 pub(super) fn cache_for_launch(submission: &Submission, history: &LoginHistory) -> Option<String> {
     let latest = history.latest_kerberos_cache();
     let Some(original) = submission.kerberos_ticket.clone().or_else(|| KerberosTicket::in_cache(latest.as_ref()?))

@@ -1,7 +1,11 @@
-//! The launch process of a detached job: an ordinary caller that records the start before it permits it.
+//! The launch process of a detached job. It finds a host like a foreground `run`, but records the start before it
+//! permits it, so that no job starts twice.
 //!
-//! It ends once the supervisor has taken the job over. For several hosts it stays as the coordinator, which writes the log and
-//! records the end. If no host can start the job, it prints a [`LaunchReport`] for the runner.
+//! Its parent is the queue's runner, or the submitting command if the launch is *attended*, as when ssh needs a
+//! password.
+//!
+//! It ends once the host's supervisor has taken the job over. For several hosts it stays as the coordinator, which
+//! writes the log and records the end. If no host can start the job, it prints a [`LaunchReport`] for the runner.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -56,7 +60,7 @@ pub(crate) struct DetachedLaunch {
     store: JobStore,
     queue: Queue,
     state: Mutex<State>,
-    /// A failure that repeats all night appears once in the job's story.
+    /// The causes already in the job's history (its story), so that a failure that repeats all night appears once.
     reported_causes: Mutex<BTreeSet<String>>,
 }
 
@@ -85,7 +89,7 @@ impl DetachedLaunch {
         // Only a relative path to ssh or its configuration needs the directory, and ssh reports that.
         let _ = submission.current_directory.as_ref().map(env::set_current_dir);
         umask(Mode::from_bits_truncate(submission.process.umask));
-        // Any other launch may need the terminal for a password.
+        // Only a coordinator leaves the terminal's session. Any other launch may need the terminal for a password.
         if submission.has_coordinator() {
             setsid()?;
         }
@@ -108,7 +112,8 @@ impl DetachedLaunch {
         Ok(launch)
     }
 
-    /// Makes the plan from the saved command line that of the submitted job.
+    /// Completes `plan`, which was built from the saved command line, with the submitter's request, directory and
+    /// limits.
     pub fn apply_submission_to_plan(&self, plan: &mut JobPlan) {
         let submission = &self.submission;
         plan.request = request_with_current_age(&submission.request, submission.submitted);
@@ -179,6 +184,8 @@ impl DetachedLaunch {
             || signal.is_some()
             || has_reported)
         {
+            // A queued job could not start. It fails if `--wait` has expired, stalls until its user acts if logins were
+            // refused, and is otherwise delayed by the runner.
             let has_wait_expired =
                 self.submission.wait_limit.is_some_and(|limit| age(self.submission.submitted) >= limit);
             let end = EndRecord::now(JobState::Failed, Some(status.code), message.clone());
@@ -187,7 +194,8 @@ impl DetachedLaunch {
             } else if has_login_failed && self.queue.check_writable().is_ok() {
                 self.stall(&message.unwrap_or_default());
             } else {
-                // A refusal that cannot be stored ends up here too, so that no job logs in until there is space.
+                // On a full disk a refusal cannot be stored. The job is then delayed too, so that no job logs in until
+                // there is space.
                 print_report(&LaunchReport::Blocked(Obstacle::from(&status)));
             }
         }
@@ -260,7 +268,7 @@ impl DetachedLaunch {
             owner: supervisor.map_or_else(HostProcess::this_process, Ok).map_err(record_start_error)?,
         };
 
-        // The log exists by now, but the check at submission has made this host cache that it does not.
+        // The log exists by now, but NFS may have cached its absence since the check at submission.
         nfs::revalidate_parent(&record.log);
         if self.submission.is_attended {
             self.store.create(record, Some(&start)).map_err(record_start_error)?;

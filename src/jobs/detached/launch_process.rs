@@ -1,4 +1,5 @@
-//! The runner's end of a launch process.
+//! How the queue's runner starts and watches a launch process: the child that finds a host for one waiting job, or only
+//! checks whether the job could start.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufReader, Seek};

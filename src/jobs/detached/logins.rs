@@ -1,8 +1,17 @@
-//! What the processes of one queue have learnt about unattended logins.
+//! What the processes of one queue have learnt about unattended logins, as files in one directory.
 //!
-//! A passed check is remembered, so that a loop of submissions logs in once. A refusal is remembered for the credentials that were
-//! refused, so that a thousand jobs do not get their host banned: sshd's `PerSourcePenalties` blocks it after four failures in a
-//! row. Writes may fail: that only repeats a login.
+//! A passed check is remembered, so that a loop of submissions logs in once. A refusal is remembered for the
+//! credentials that were refused, so that a thousand jobs do not get their host banned: sshd's `PerSourcePenalties`
+//! blocks it after four failures in a row. Writes may fail: that only repeats a login.
+//!
+//! | File | Meaning | Lifetime |
+//! | --- | --- | --- |
+//! | `checked-HASH` | A check or login has passed | Ten minutes, or until a refusal |
+//! | `refused-CREDENTIALS-OPTIONS-HOST` | A host has refused this login | Until a retry is due |
+//! | `retried` | The number of retries, which lengthens the pause | Until `ssh-config prepare` |
+//! | `accepted` | The logins that have worked | The latest 32 |
+//! | `offered-HASH` | A session's credentials have prompted a retry | Until a refusal |
+//! | `agent`, `kerberos-cache` | Credentials for jobs that have lost theirs | Until replaced |
 
 use std::ffi::OsString;
 use std::fmt::Debug;
@@ -43,7 +52,7 @@ const CLOCK_FILE: &str = "clock";
 const SSH_AGENT_FILE: &str = "agent";
 const KERBEROS_CACHE_FILE: &str = "kerberos-cache";
 
-/// Equal for logins that a host would treat alike.
+/// Identifies a login by its credentials and ssh options. It is the prefix of that login's refusal files.
 #[derive(Debug)]
 pub(super) struct LoginKey(String);
 
@@ -167,7 +176,7 @@ impl LoginHistory {
         let mut retries =
             LoginRetries { count: count.unwrap_or(0), latest_at: self.modified(RETRIES_FILE).unwrap_or_default() };
 
-        // A file server has its own clock.
+        // Read the current time from a new file, because the refusals are dated by the file server's clock.
         self.write(CLOCK_FILE, b"");
         let now = self.modified(CLOCK_FILE).unwrap_or_else(wall_clock);
         self.remove(|name| name == CLOCK_FILE);
@@ -242,7 +251,7 @@ fn digest(check_key: &impl Debug) -> String {
     hash(&format!("{check_key:?}"))
 }
 
-/// It may differ between builds.
+/// The hash may differ between builds.
 fn hash(value: &impl Hash) -> String {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);

@@ -1,10 +1,12 @@
-//! Detached jobs, from `run --detach` until they have started.
+//! Detached jobs, from `run --detach` until they have started. See `docs/internals/job-records.md`.
 //!
-//! [`submit`] checks a job and saves its [`Submission`] in this host's `queue`. One [`runner`] per user and host registers the
-//! waiting jobs with the daemon, and starts a [`launch`] process for the few whose turn it is. That process is an ordinary
-//! caller, except that it records the start before it permits it. The target's supervisor then owns the job. A job on
-//! several hosts remains with the launch process, its coordinator. Jobs that no host can start are delayed until one of
-//! them passes a `recheck`. `scheduler::dispatch` makes the decisions, and the `runner_log` and each job's [`story`] record them.
+//! [`submit`] checks a job and saves its [`Submission`] in this host's `queue`. One [`runner`] per user and host
+//! registers the waiting jobs with the daemon, and starts a [`launch`] process for the few whose turn it is. That
+//! process finds a host like a foreground `run`, but records the start before it permits it. The target's supervisor
+//! then owns the job. A job on several hosts remains with the launch process, its coordinator.
+//!
+//! A job that no host can start is *delayed* until a `recheck` passes. A job is *stalled* if it needs its user, as when
+//! its logins were refused or its runner has died. This file reports and resumes stalled jobs for the job commands.
 
 mod cancellation;
 mod crontab;
@@ -55,7 +57,8 @@ pub(crate) struct StalledJobs {
 }
 
 impl StalledJobs {
-    /// Why the waiting job `id` is stalled, if it is. If a daemon lists it, a runner with another boot id is a clone's.
+    /// Why the waiting job `id` is stalled, if it is. `is_listed` says that a daemon lists the job. A runner with
+    /// another boot id is then not dead, but runs on a cloned machine with the same host name.
     pub fn reason(&self, id: JobId, is_listed: bool) -> Option<String> {
         if self.listing.stalled.contains(&id) {
             return Some(self.queue.stall_reason(id));

@@ -1,4 +1,7 @@
-//! Finds out at submission whether a job could start with nobody present, by asking one of its possible hosts.
+//! Finds out at submission whether a detached job could start with nobody present.
+//!
+//! It logs in to the job's possible hosts, without prompts and without starting anything, until one confirms that the
+//! job could start. Recent passes and refusals are reused, so that a loop of submissions logs in once.
 
 use std::env;
 use std::path::Path;
@@ -57,6 +60,7 @@ pub(super) fn check(
 
     let needs_login =
         local_access == Some(Access::Direct) && may_want_interactive_login(&search.launcher, table, &hosts);
+    // This host needs no login, so a pass here does not show that logins to other hosts work.
     let is_conclusive = |host: &HostView| !needs_login || host.id != table.own;
     let has_any_passed = || {
         hosts.iter().any(|host| host.is_available() && is_conclusive(host) && check_key.has_recent_pass(history, host))
@@ -76,7 +80,7 @@ pub(super) fn check(
         return Ok(earlier_refusal.or(unknown_key).unwrap_or(PrecheckOutcome::Unattended));
     }
 
-    // If the best host fails, the busy ones are the most likely to work.
+    // Ask the best host first, and then the worst: a broken host is idle, so busy ones are more likely to work.
     hosts[1..].reverse();
     if hosts.len() > 1 && !is_conclusive(hosts[0]) {
         hosts.swap(0, 1);
@@ -123,7 +127,8 @@ pub(super) fn check(
 struct CheckKey {
     login: String,
     paths: String,
-    /// The files are probably shared if they are here too.
+    /// Whether the job's paths are valid on this host. They are then assumed to be shared, so a pass for other paths
+    /// counts too.
     are_paths_valid_locally: bool,
 }
 
@@ -198,8 +203,8 @@ fn warn_about_failed_hosts(failed_hosts: &[FailedHost], is_direct: bool, plan: &
     }
 }
 
-/// Whether the job may run on another host, to which the user could log in now but not later. A check of this host would
-/// then queue a job that could have started.
+/// Whether the job would rather run on another host, and the user can log in now with a password or a forwarded agent.
+/// If unattended logins are refused, the job should then start at once instead of being queued.
 fn may_want_interactive_login(launcher: &Launcher<'_>, table: &HostTable, hosts: &[&HostView]) -> bool {
     let has_other_host = hosts.iter().any(|host| host.id != table.own && host.is_available());
     let is_this_host_best = launcher.query().rank(table).best(1).iter().any(|host| host.id == table.own);

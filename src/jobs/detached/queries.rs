@@ -1,4 +1,5 @@
-//! Limits the refused logins with which job commands ask a host how its jobs have ended. A script may poll them all night.
+//! Job commands log in to a host to ask how its jobs have ended. This keeps them from repeating a refused login,
+//! because a script may poll all night and get this host banned.
 
 use std::fs;
 use std::path::PathBuf;

@@ -14,6 +14,9 @@
 //! | `queries/` | the refused logins of job commands |
 //!
 //! The queue only says which jobs to try. Their records decide whether they start.
+//!
+//! The *runner* is the background process that starts a *launch* process for each job whose turn it is. A *stalled* job
+//! is set aside, usually until its user acts, whereas a *delayed* one is checked again automatically.
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -123,10 +126,13 @@ impl Queue {
         Ok(listing)
     }
 
-    /// Counts a job that is about to be added, and lists the others. The listing is empty if the tally shows that the queue has room
-    /// and needs no resuming.
+    /// Counts a job that is about to be added, and lists the others.
+    ///
+    /// Listing a long queue for each submission would be slow, so each appends a byte to the tally. If the tally has 32
+    /// to 10,000 bytes and a runner is alive, the queue has room and no stalled job, and an empty listing is returned.
+    /// Otherwise a real listing corrects the tally. Stalling a job removes the tally.
     pub fn list_for_submission(&self) -> io::Result<QueueListing> {
-        // It is opened before the listing, so that it stays removed if a job stalls meanwhile.
+        // The tally is opened before the listing, so that it stays removed if a job stalls meanwhile.
         let tally = OpenOptions::new().append(true).create(true).mode(0o600).open(self.0.join(TALLY_FILE));
         let Ok(mut tally) = tally else { return self.list() };
         let count = tally.write_all(&[0]).and_then(|()| tally.metadata()).map_or(0, |metadata| metadata.len() as usize);
@@ -196,7 +202,7 @@ impl Queue {
         self.0.join(format!("{id}{suffix}"))
     }
 
-    /// Most of these files do not exist. One that stays starts nothing, because the job's record decides.
+    /// Removes the job's files. Errors are ignored: most of the files do not exist, and a leftover starts nothing.
     pub fn remove(&self, id: JobId) {
         for suffix in ["", STALLED_SUFFIX, REASON_SUFFIX, SKIPPED_SUFFIX] {
             let _ = fs::remove_file(self.file(id, suffix));
@@ -308,7 +314,8 @@ impl Queue {
         Ok(sweep::local_directory()?.join(format!("{name}-{}", self.0.file_name().unwrap_or_default().display())))
     }
 
-    /// The latest runner, which may have died. This machine's own comes before that of a clone, which looks like an earlier boot.
+    /// The latest runner, which may have died. Cloned machines can share a host name and thus this queue, so a runner
+    /// with this machine's boot id is preferred.
     pub fn runner(&self) -> Option<HostProcess> {
         let read = |path: PathBuf| serde_json::from_slice::<HostProcess>(&fs::read(path).ok()?).ok();
         let latest = read(self.0.join(RUNNER_FILE));

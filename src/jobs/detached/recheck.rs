@@ -1,4 +1,7 @@
-//! Finds out whether a delayed job could start now, by asking every host that could ever run it.
+//! Finds out whether a queued job that no host could start can start now, by asking every host that could ever run it.
+//!
+//! `Ready` lets the queue launch the job again. `Blocked` lists which hosts have *rejected* it, which means that its
+//! program, directory or log is unusable there. The queue fails a job that all hosts keep rejecting.
 
 use super::launch_process::LaunchReport;
 use super::{Submission, precheck};
@@ -22,7 +25,7 @@ pub(super) fn run(submission: &Submission, mut search: HostSearch<'_>) -> Result
 
     let table = search.launcher.query().fetch_host_table()?.table;
     let hosts = search.possible_hosts(&table);
-    // An ordinary launch reports refused logins, and waits for hosts that are down or unreachable.
+    // Refused logins and unreachable hosts alone do not block the job: an ordinary launch reports or waits for them.
     let failed_hosts = match search.check_hosts(hosts.clone()) {
         Ok(CheckResult { accepting_host: None, failed_hosts }) => failed_hosts,
         Ok(_) | Err(GiveUp::LoginFailed(_)) => return Ok(LaunchReport::Ready),

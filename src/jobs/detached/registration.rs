@@ -1,4 +1,6 @@
-//! Keeps a runner's waiting jobs in the queue of the local daemon.
+//! Registers the runner's waiting jobs with the local daemon, which decides whose *turn* it is to look for a host.
+//!
+//! A job's *shape* is a hash that is equal for jobs that the same hosts can serve. Such jobs wait behind each other.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -21,6 +23,7 @@ const DAEMON_SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub(super) struct DaemonRegistration {
     shapes: BTreeMap<JobId, u64>,
+    /// Whether the daemon may have lost the jobs, so that all must be sent again.
     pub is_stale: bool,
 }
 

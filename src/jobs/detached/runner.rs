@@ -1,8 +1,13 @@
-//! The runner: the one background process that offers a user's waiting jobs on this host. It exits when none is left.
+//! The runner: the one background process that launches a user's waiting jobs from this host. It exits when none is
+//! left.
 //!
-//! It turns what it finds in the queue into events for the [`Dispatcher`], and performs and logs the actions.
+//! Each pass reads the queue directory, asks the daemon whose turn it is, and passes the changes as events to the
+//! [`Dispatcher`]. The runner performs and logs the resulting actions, chiefly starting a launch process, which finds a
+//! host for one job. A *stalled* job has been set aside, usually because its logins were refused. See
+//! `docs/internals/dispatch.md`.
 //!
-//! There is no lock. The latest runner to register itself stays, and the job records keep two from starting the same job.
+//! There is no lock. The latest runner to register itself stays, and the job records keep two from starting the same
+//! job.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, ErrorKind, Read, Write};
@@ -226,7 +231,8 @@ impl Runner {
         if is_empty {
             self.log.add("no job is waiting");
             self.log.flush();
-            // A submitter that still saw this runner has saved its job by now.
+            // Unregister, and then read the queue again: a submitter that still saw this runner has saved its job by
+            // then.
             self.queue.clear_runner();
             if self.read_queue()? && !retries::is_any_possible(&self.store)? {
                 self.store.prune();
@@ -317,7 +323,8 @@ impl Runner {
         self.forget_job(id);
     }
 
-    /// A host may refuse logins for a moment, as before it has mounted the home directories. It must not be lost for the night.
+    /// Lets the jobs repeat refused logins once their pause is over. A host may refuse only briefly, as before it has
+    /// mounted the home directories, and must not be lost for the night.
     fn expire_refusals(&mut self) -> io::Result<()> {
         if clock::now() < self.next_refusal_check {
             return Ok(());
@@ -454,7 +461,7 @@ impl Runner {
         Ok(())
     }
 
-    /// Lets `jobs` show the causes.
+    /// Writes the causes of delays to the queue, for `peermon jobs`.
     fn publish_delays(&mut self) {
         let groups = self.dispatcher.delayed_groups();
         if self.published_delays.as_ref() == Some(&groups) {

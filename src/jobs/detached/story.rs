@@ -1,4 +1,4 @@
-//! What has kept a job from starting, for `peermon jobs ID`. A job that has met no trouble has no story.
+//! A job's *story*: the events that have kept it from starting, and when it is tried next. `peermon jobs ID` shows it.
 
 use std::fmt::Display;
 
@@ -59,10 +59,12 @@ fn next_attempts(store: &JobStore, record: &JobRecord) -> Vec<String> {
     let describe = |SkippedHost { name, until, .. }| {
         let Some(until) = until else { return format!("on {name} when refused logins are repeated") };
         let avoidance = AvoidedHosts::of_store(store).find_by_name(&name).unwrap_or_default();
+        // A rerun is sent to a host that is confirmed to fail jobs only as a last resort.
         if avoidance.blame == Blame::Confirmed && !avoidance.is_used && record.rerun_of().is_some() {
             return format!("on {name} only if no similar job starts and works elsewhere");
         }
-        // The launch asks sooner, but only in case a success has cleared the host.
+        // Show the end of the host's own pause. The launch asks sooner, but only in case a success has ended that
+        // pause.
         format!("{} on {name}", format_rfc3339(until.max(avoidance.due_at)))
     };
     skipped_hosts(&queue, record.id).into_iter().map(describe).collect()

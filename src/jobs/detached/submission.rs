@@ -1,4 +1,5 @@
-//! Everything that is needed to launch a job later, as its submitter would have.
+//! The saved form of a detached job: its command line, environment and limits. The queue and `peermon rerun` use it to
+//! launch the job later, as its submitter would have.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -168,8 +169,8 @@ impl Submission {
         self.record.id
     }
 
-    /// The client port of the user's `net up` network, if the job was submitted to it. Commands choose that network by
-    /// themselves only while its daemon runs.
+    /// The client port of the user's `net up` network, if the job was submitted to it. A rerun needs the port, because
+    /// commands find that network by themselves only while its daemon runs.
     pub fn private_network_port(&self) -> Option<Port> {
         let DaemonSelector::OfPort(port) = self.daemon.selector()? else { return None };
         let environment = Environment::of_process();

@@ -1,4 +1,8 @@
-//! Submits a detached job.
+//! Submits a detached job (`run --detach`).
+//!
+//! Normally the job is checked and saved in the queue, whose background process, the *runner*, launches it later. If
+//! the job may not wait, or its login needs the user, the launch is *attended* instead: this command stays until the
+//! job has started.
 
 use std::ffi::OsString;
 use std::fs;
@@ -217,7 +221,10 @@ fn enqueue(
     Ok(())
 }
 
-/// Whether a runner started by this process would serve the job better than process `pid`, and the waiting jobs as well.
+/// Whether to replace the runner `pid` with one that this process starts.
+///
+/// A job that starts on this host without ssh inherits the runner's limits, priority and groups (its context). The
+/// runner is therefore replaced if this process allows strictly more, or as much with another executable.
 fn needs_new_runner(pid: i32, submission: &Submission, may_start_locally: bool) -> bool {
     // The runner of an earlier release would ignore the job's retries and context.
     let is_other_release = runs_other_executable(pid);

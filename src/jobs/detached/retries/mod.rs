@@ -1,4 +1,9 @@
-//! The runner's part of `run --retries`: it watches the attempts that have left the queue, and queues the next ones.
+//! The part of `run --retries` that the queue's runner performs: it watches the attempts that have left the queue, and
+//! queues the next ones.
+//!
+//! Each attempt that has retries left has a *mark*, a file by which the periodic scan finds it. An attempt that has
+//! started is retried only after a *survey*, a child process that asks the hosts, has confirmed that none of its
+//! processes is left.
 
 mod next_attempt;
 mod survey_process;
@@ -211,7 +216,10 @@ impl Retries {
         Ok(())
     }
 
-    /// `cancel` writes its request and then looks for the next attempt. The order here is the opposite, so one sees the other.
+    /// Stops watching an attempt, and passes a cancel request on to the next attempt.
+    ///
+    /// `cancel` writes its request and then looks for the next attempt. The runner queues that attempt and then looks
+    /// for the request, so at least one of them sees the other.
     fn finish(&mut self, record: &JobRecord) -> io::Result<()> {
         if self.store.cancel_request(record.id).is_some()
             && let Some(next) = self.store.next_attempt(record)
@@ -234,7 +242,8 @@ impl Retries {
             .map_err(|_| io::Error::new(ErrorKind::InvalidData, "its saved environment is missing or damaged"))
     }
 
-    /// The attempt that is due first takes along the others of its daemon, except those that pause after an inconclusive login.
+    /// Starts a survey if any attempt is due. It covers all attempts that use the same daemon, except those that are
+    /// pausing after an inconclusive answer.
     fn start_due_survey(&mut self) -> io::Result<()> {
         let now = clock::now();
         let due_attempts =

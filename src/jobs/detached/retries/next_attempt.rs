@@ -45,7 +45,7 @@ fn advance(mut job: Submission, store: &JobStore) -> Option<Submission> {
     Some(job)
 }
 
-/// All ids have the same length.
+/// Replaces each occurrence of `old` in `path`. That works in place, because all ids have the same length.
 fn replace_id(path: &Path, old: JobId, new: JobId) -> PathBuf {
     let old = old.to_string();
     let mut bytes = path.as_os_str().as_bytes().to_vec();

@@ -1,5 +1,5 @@
-//! The runner's end of `peermon hold survey`, which asks hosts about attempts. Its logins may take long, and need a job's
-//! environment.
+//! Runs `peermon hold survey`, which asks hosts whether jobs with `--retries` have ended. It is a child of the queue's
+//! runner, because its logins may take long and need a job's environment.
 
 use std::collections::BTreeSet;
 use std::fs::File;
