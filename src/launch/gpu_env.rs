@@ -1,6 +1,7 @@
-//! Restricts a job to the GPUs that it was granted.
+//! Restricts a job to the GPUs that it was granted, through variables such as `CUDA_VISIBLE_DEVICES`.
 //!
-//! sshd accepts only the variables listed in `AcceptEnv`, so the remote command itself sets them.
+//! A grant is a mask of *slots*: positions in the host's list of GPUs, where each MIG instance (a partition of a card)
+//! counts as one. sshd accepts only the variables listed in `AcceptEnv`, so the remote command itself sets them.
 
 use std::env;
 use std::ffi::{OsStr, OsString};
@@ -69,7 +70,8 @@ impl SelectedGpus {
         let first = slots.iter().find(is_granted)?;
         let same_vendor_gpus = || slots.iter().filter(|gpu| gpu.vendor == first.vendor);
 
-        // CUDA has no numbers for MIG instances, may skip cards that it cannot use, and renumbers under MPS.
+        // NVIDIA GPUs are selected by UUID if CUDA's numbers may differ from ours. CUDA has none for MIG instances,
+        // renumbers under MPS, and may skip a card that it cannot use: if card 0 is broken, card 1 may become device 0.
         let can_shift_numbers = |card: &Gpu| {
             let is_before_card =
                 |gpu: &Gpu| gpu.driver_index.zip(card.driver_index).is_some_and(|(own, other)| own < other);
@@ -221,7 +223,7 @@ pub(crate) fn env_to_hide_reserved_gpus(
         }
     }
 
-    // That variable lists a reservation.
+    // `PEERMON_GPUS` lists a job's own reserved GPUs, and this job has none.
     variables.retain(|(name, _)| *name != "PEERMON_GPUS");
     let has_visible_gpu = variables.is_empty() || slots.iter().any(is_visible);
     Ok((variables, has_visible_gpu))

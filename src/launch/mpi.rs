@@ -1,4 +1,6 @@
 //! Finds the MPI settings that the user or the site has made, so that peermon only fills the gaps.
+//!
+//! Nothing is parsed: the environment, the command, its script and the parameter files are searched for keywords.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
@@ -90,7 +92,8 @@ impl MpiSettings {
     }
 }
 
-/// Opens no pipe, device or file in /proc, whose size is zero, because reading would block or take the job's input.
+/// Reads a small regular file. Pipes, devices and files in /proc, whose size is zero, are skipped, because reading them
+/// could block or take the job's input.
 fn read_without_comments(path: &Path) -> Option<String> {
     fs::metadata(path).ok().filter(|file| file.is_file() && (1..=FILE_BYTES_MAX).contains(&file.len()))?;
     let text = fs::read_to_string(path).ok()?;

@@ -1,4 +1,5 @@
-//! The steps between a host table and an ssh command: rank the hosts, probe the best, and report the choice.
+//! The steps between a host table and an ssh command: rank the hosts, probe the sshd of the best, and report the choice
+//! to the daemon as *pending* load, which counts until the host's metrics show it.
 //!
 //! A plain login takes each step once. [`super::reserve::attempts`] repeats them for work that waits or reserves.
 
@@ -96,8 +97,9 @@ impl<'a> Launcher<'a> {
         }
     }
 
-    /// A login cannot see ssh's result and try again, so it relies on the refusals that jobs have recorded, and
-    /// takes a repeated login for a sign of one.
+    /// Moves back the hosts that may refuse this login. smarterSSH replaces itself with ssh and never learns the
+    /// result, so it relies on the refusals that jobs have recorded, and treats a quickly repeated login as a sign of
+    /// one.
     pub fn demote_refusing_hosts(&self, ranking: &mut Ranking<'_>, should_explain: bool) {
         if self.options.work != Work::Login || !self.chooses_by_rank() {
             return;
@@ -113,8 +115,11 @@ impl<'a> Launcher<'a> {
         refusals::demote_refusing_hosts(&hosts, ranking, should_explain.then_some(self.console));
     }
 
-    /// Moves the host behind the others of its tie. If it did not refuse, a second terminal merely opens on another good host.
-    /// It stays if all of them have more stray load.
+    /// Moves the host of the previous login behind the others that are tied for best: `[a, b, c]` becomes `[b, c, a]`.
+    /// If that login did work, a second terminal merely opens on another good host.
+    ///
+    /// The host keeps its place if each tied host behind it has refused a login or has more `stray_tasks` (load beyond
+    /// the best host's).
     fn demote_just_tried_host(&self, ranking: &mut Ranking<'_>, refusing: &[NodeId], should_explain: bool) {
         let Some(name) = &self.options.just_tried_host else { return };
         let tied_count = ranking.count_tied_for_best(self.query.policy());

@@ -1,4 +1,7 @@
 //! Finds the first candidate whose sshd answers, and builds the ssh command for it.
+//!
+//! The probe is a TCP connection, which ssh then takes over. A host is not probed if it needs no ssh, if an earlier
+//! job's connection is reused, or if ssh must connect by itself, as through a proxy.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -37,7 +40,8 @@ pub(crate) struct Destination {
 pub(crate) struct SshConnection {
     /// The ssh command up to the destination. The remote command follows.
     pub command: SshCommand,
-    /// Set if the host's name is not verified. The host then gets no agent, and the whole environment only if its name is remembered.
+    /// Why the host's name is not verified, if it is not. Configured agent and X11 forwarding is then turned off. A job
+    /// also gets only a minimal environment, unless the name has resolved to this host recently.
     pub distrust_reason: Option<String>,
     pub name_status: NameStatus,
     /// The name of the user's own account, in case it cannot be looked up.
@@ -210,7 +214,7 @@ impl Launcher<'_> {
         }
     }
 
-    /// The demo's hosts have no sshd to probe.
+    /// With `--verbose`, prints why a host is not probed, except in the demo, whose hosts have no sshd.
     fn explain_missing_probe(&self, reason: &str) {
         if self.options.verbose && !demo::is_demo(&self.query.daemon) {
             self.console.info(format_args!("no probe: {reason}"));

@@ -20,7 +20,8 @@ use crate::os::process::privileges;
 /// The ssh_config keywords that can ask for a real login. Without them, `ssh -G` need not run.
 const LOGIN_KEYWORDS: [&str; 5] = ["user", "remotecommand", "localforward", "remoteforward", "dynamicforward"];
 
-/// The only reason for ssh that can pass, because it also holds while the user's own account cannot be looked up.
+/// The only reason for ssh that is checked again later, because it also applies while the user's own account cannot be
+/// looked up.
 const OTHER_ACCOUNT_REASON: &str = "the login is to another account";
 
 /// What is to be started.
@@ -39,7 +40,8 @@ pub(crate) enum Work {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
     Direct,
-    /// A detached job outlives this desktop or service only through ssh. If the login fails, it starts directly.
+    /// Through ssh, so that a detached job outlives the desktop session or service that submits it. If the login fails,
+    /// the job starts directly.
     SshIfPossible,
     /// Only through ssh, for this reason.
     Ssh(&'static str),
@@ -70,7 +72,8 @@ impl LocalHost {
         }
     }
 
-    /// If the daemon is a collector, the host of another daemon on this machine, which takes its place for logins.
+    /// A collector is a daemon that takes no work. If the queried daemon is one, returns the host of an ordinary daemon
+    /// on this machine, which logins then treat as the local host.
     fn find_worker_beside_collector(&self, table: &HostTable, query: &HostQuery) -> Option<NodeId> {
         let collector = table.hosts.iter().find(|host| host.id == table.own && host.collector)?;
         let is_candidate = |host: &&HostView| !host.collector && collector.addresses.contains(&host.address);

@@ -1,4 +1,7 @@
 //! Repeats the steps of a [`Launcher`] until enough hosts have granted a request and answered the probe.
+//!
+//! Each *round* ranks the hosts and drops those on which this command has failed. It then asks the best for a *grant*
+//! (a reservation), if the work needs one, and probes their sshd. `Attempts` remembers the failures between rounds.
 
 use std::collections::BTreeMap;
 
@@ -209,13 +212,14 @@ impl Attempt<'_, '_> {
         Err(failure.unwrap_or_else(|| self.requester.refusal_error(self.round.table)))
     }
 
-    /// sshd penalises unused connections, so probing waits until enough hosts have agreed. Only hosts that have failed
-    /// before are probed earlier.
+    /// Reserves `count` hosts and then probes them, replacing any that do not answer. Probing comes last, because sshd
+    /// penalises unused connections.
     fn connect_to_multiple_hosts(&mut self, count: usize) -> Result<Vec<Connection>, Failure> {
         self.launcher.query().require_requested_host_count(&self.round.ranking, self.round.table, count)?;
 
         let mut probed_connections = BTreeMap::new();
-        // A host without a working sshd is idle, and would keep displacing one that is collecting resources.
+        // Hosts that have failed before are probed first. One without a working sshd is idle and ranks well, so it
+        // would keep displacing a busy host that is setting resources aside for this job.
         for host in self.round.ranking.best(usize::MAX) {
             if self.requester.needs_reservation() && self.attempts.policy.mark_reprobed_if_due(clock::now(), host.id) {
                 match self.probe(&[host]) {

@@ -1,4 +1,8 @@
 //! Sends a request's claims to the hosts and interprets their answers.
+//!
+//! A *claim* asks one host, through the local daemon, for GPUs or else for its *job slot*, which keeps several waiting
+//! commands from starting on the same idle host. The host answers with a *grant*, or queues the claim. Between current
+//! daemons a claim carries *details*, such as the job's CPUs and memory. See `docs/internals/reservations.md`.
 
 use std::thread;
 use std::time::Duration;
@@ -23,7 +27,8 @@ use crate::scheduler::reservation::waiter::{BlockReason, ClaimOutcome, WaitLimit
 const POLL_INTERVAL_MIN: Duration = Duration::from_micros(250);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(32);
 
-/// Each new figure prints a message, so the available memory must change by one part in this many.
+/// The available memory in the progress message is updated only if it changes by a tenth, because each change prints a
+/// line.
 const MEMORY_REPORT_STEPS: u32 = 10;
 
 impl ReservationRequester {
@@ -168,8 +173,9 @@ impl ReservationRequester {
 
     /// Takes enough hosts or none, so that two competing requests cannot deadlock.
     ///
-    /// They could still take a part each in every round. Under contention they therefore ask in the same order, and stop
-    /// as soon as the remaining hosts are too few. A round of probes reaches every host.
+    /// Two requests for hosts `a` and `b` could still take one each in every round. After a partial grant, a request
+    /// therefore asks in the order of host ids, and stops as soon as the remaining hosts are too few. A probing round,
+    /// which only asks which hosts are ready, never stops early.
     pub(super) fn reserve_enough_hosts_or_none(
         &mut self,
         HostSelectionRound { client, table, ranking, .. }: &mut HostSelectionRound<'_>,

@@ -28,7 +28,10 @@ impl ReservationRequester {
         !host.collector && query.could_become_eligible(host, table) && self.has_requested_gpus(host) == Some(true)
     }
 
-    /// Fails or warns, once, if no known host could ever satisfy the request.
+    /// Fails if too few known hosts could ever satisfy the request. Logins and listings are checked only if they want
+    /// GPUs. A waiting request other than a job only gets one warning, unless the hosts' limits are the cause.
+    ///
+    /// For a waiting request, the verdict is postponed while the daemon or a GPU sensor may still be starting.
     pub(super) fn check_request_is_feasible(
         &mut self,
         query: &HostQuery,

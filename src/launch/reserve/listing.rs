@@ -1,4 +1,5 @@
-//! `--wait` for the commands that only list hosts.
+//! `--wait` for the commands that only list hosts, such as `autoMPIgen`. They reserve the hosts briefly, so that
+//! several waiting commands do not all get the same ones.
 
 use std::collections::BTreeMap;
 

@@ -3,6 +3,10 @@
 //! [`ReservationRequester::retry_until_hosts_acquired`] repeats a [`HostSelectionRound`] until it succeeds: it fetches and
 //! ranks the hosts, lets the caller claim some, reports progress and sleeps. `turns` waits in the local queue, `claims` talks
 //! to the hosts, `suitability` applies their limits, and `feasibility` rejects a request that can never succeed.
+//!
+//! A *claim* asks one host for resources, and a *grant* is its consent. A request waits in two places: in the local
+//! daemon for its *turn* among its user's requests, and then in the queues of the hosts. Once the work starts, a
+//! *holder* process on the host renews the grant. See `docs/internals/reservations.md`.
 
 pub mod attempts;
 mod claims;
@@ -67,7 +71,7 @@ pub(crate) fn request_constraints_hash(query: &HostQuery, resources: Resources, 
     hasher.finish()
 }
 
-/// Whether the job needs CPUs or memory from the ledger.
+/// Whether the host must reserve CPUs or memory for the job, or confirm that memory is free.
 fn needs_cpus_or_memory(job: &JobRequest) -> bool {
     job.resources.cpus > 0 || job.resources.memory_mib > 0 || job.min_free_memory_mib > 0
 }
@@ -79,8 +83,8 @@ pub(crate) enum ReservationPurpose {
     Listing,
     /// An ssh session.
     Session,
-    /// A job of `peermon run`. It waits by default, so an impossible request is an error, and without amounts it queues only
-    /// if no host is eligible at first.
+    /// A job of `peermon run`. It waits by default, so an impossible request is an error. Without GPUs, CPUs or memory,
+    /// it queues only after a round has found no eligible host.
     Job,
     /// A worker of `peermon workers`. It may wait for days, so it queues only for GPUs, CPUs or memory.
     Worker,
@@ -127,7 +131,7 @@ pub(crate) struct ReservationRequester {
     /// Why the last round failed.
     wait_reason: Option<WaitReason>,
     avoiding_hosts_since: Option<Timestamp>,
-    /// The hosts whose last claim was sent with details.
+    /// The hosts whose last claim also described the job, which older daemons do not understand.
     hosts_sent_claim_details: BTreeSet<NodeId>,
     open_claims: OpenClaims,
     should_skip_older_hosts: bool,
@@ -287,7 +291,7 @@ impl ReservationRequester {
         attempt: impl FnMut(&mut Self, &mut HostSelectionRound<'_>) -> Result<T, Failure>,
     ) -> Result<(T, HostTableReply), Failure> {
         if self.purpose == ReservationPurpose::Worker {
-            // A pool avoids the hosts that it already uses.
+            // Workers skip the hosts that they already use, so they must not wait behind other requests.
             self.use_separate_queue();
         } else if self.job.shape == 0 {
             self.job.shape = request_constraints_hash(query, self.job.resources, self.job.hosts);
@@ -476,6 +480,7 @@ impl ReservationRequester {
 
         let shortlist = self.waiter.choose_hosts_to_queue_at(hosts.iter().map(|host| host.id).collect());
         for host in hosts.into_iter().filter(|host| shortlist.contains(&host.id)) {
+            // A claim that accepts no GPU or job slot only takes a place in the queue.
             let claim = self.build_claim(host, 0);
             // The first call may only collect the previous round's answer.
             if self.send_claim(client, host.id, claim).is_some() {

@@ -1,6 +1,7 @@
-//! Lets a signal handler withdraw the claims of a command that is about to die.
+//! Lets a signal handler withdraw the claims (reservation requests) of a command that is about to die.
 //!
-//! The daemon would leave a dead client's grant unused for 30 s, because a login may have started work without a holder.
+//! Otherwise a granted claim would block its resources for 30 s, because the daemon cannot know whether the dead client
+//! has started work there.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -156,7 +156,8 @@ impl ReservationRequester {
     }
 }
 
-/// Whether `host` knows only the released claims.
+/// Whether the daemon of `host` is too old to reserve CPUs or memory, or to limit time. Such a daemon advertises no
+/// scheduling policy.
 pub(super) fn runs_older_version(host: &HostView) -> bool {
     SchedulingPolicy::from_host(host).is_none()
 }

@@ -1,4 +1,7 @@
 //! Keeps a request in the queue of the local daemon, and sleeps while earlier requests of its user have the turn.
+//!
+//! Only a request that has the *turn* may ask hosts for a reservation. It waits behind requests of the same *shape*, a
+//! hash that is equal if the same hosts can serve them. The daemon announces changes through a subscription.
 
 use std::thread;
 use std::time::Duration;
@@ -101,7 +104,7 @@ impl ReservationRequester {
             }
         }
 
-        // The time asleep must not count as time in which a host was settling.
+        // Start a new round, so that the time asleep does not count against a host that was not ready yet.
         self.waiter.end_round(clock::now());
     }
 

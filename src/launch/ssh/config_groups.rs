@@ -65,7 +65,8 @@ fn parse_line(line: &str) -> (String, String) {
     (keyword, value.trim_start_matches([' ', '\t', '=']).replace('"', ""))
 }
 
-/// A text that differs between two destinations if the file may treat them differently.
+/// The key by which destinations are grouped: the lines of one file that apply to `destination`. If their effect may
+/// depend on the name itself, as with `Match host`, the key is that name, and no run is shared.
 fn applicable_lines(lines: &[(String, String)], destination: &str) -> String {
     let mut text = String::new();
     let mut is_active = true;

@@ -1,4 +1,8 @@
 //! Hands a probed connection to ssh through ProxyCommand and ProxyUseFdpass, so that sshd sees no abandoned connection.
+//!
+//! The probe's socket goes to a helper process (`ssh-config keep`). ssh then runs `ssh-config take` as its
+//! ProxyCommand, which fetches the socket and passes it on. ssh runs that command in the user's shell, so a shell that
+//! prints at startup rules the handover out.
 
 use std::env;
 use std::ffi::OsStr;

@@ -1,4 +1,8 @@
 //! Builds ssh command lines and connects to the chosen host.
+//!
+//! For a login or a job, `candidates` selects the hosts to try, and `route` finds each one's address in ssh's
+//! `effective` configuration. `command` builds the arguments, and `handover` gives ssh the connection that probed the
+//! host. `alias` and `gateway` let a plain `ssh lab` reach the best host.
 
 pub mod alias;
 mod banner;

@@ -1,7 +1,8 @@
 //! Lets a program that runs plain `ssh DESTINATION`, such as mpirun, reach the hosts that peermon's own logins reach.
 //!
-//! A [`super::route::Route`] uses a host's name, and supplies the address in an option if the name does not resolve. A host
-//! file cannot hold options, so it then has the address, under which ssh must find the same key and the same settings.
+//! If a host's name does not resolve, peermon's logins pass its address in an option. A host file cannot hold options,
+//! so it lists the address instead. This copies the host's trusted keys to that address in `known_hosts`, and warns if
+//! ssh settings apply only to the name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -90,6 +91,8 @@ impl<'a> PlainLogins<'a> {
         Ok(())
     }
 
+    /// The known-hosts lines that the destination needs to be trusted like the name. Also notes the host as
+    /// unverifiable if there is no key to copy.
     fn missing_lines(
         &mut self,
         host: &Substitute<'_>,

@@ -1,4 +1,7 @@
 //! Works out the destination, options and addresses with which ssh reaches a host.
+//!
+//! A host chooses its own name, so ssh gets the bare name only if it resolves to that host or ssh_config maps it.
+//! Otherwise ssh is given the address, and the name counts as unverified.
 
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
@@ -57,7 +60,7 @@ pub(crate) struct Route {
     pub forwardings_to_unverified_host: Vec<&'static str>,
     /// The addresses to probe, or why ssh must connect by itself.
     pub probe_addresses: Result<Vec<IpAddr>, String>,
-    /// What takes the place of the addresses if there are none.
+    /// What the probe reports if there is no address.
     target_without_addresses: ProbeTarget,
     /// The configuration for this destination and these options, if ssh has been asked for it.
     pub config: Option<EffectiveConfig>,
@@ -189,7 +192,8 @@ impl Route {
             options,
             name_status,
             forwardings_to_unverified_host,
-            // The address may select other `Match` blocks. A failure is kept, because it may have hidden a `HostName`.
+            // ssh must be asked again, because the address may select other `Match` blocks. A failed `ssh -G` is
+            // remembered, because it may have hidden a `HostName`.
             config: effective.has_failed.then(|| effective.clone()),
             ..Self::from_config(login, name, effective, address.into_iter().collect())
         }

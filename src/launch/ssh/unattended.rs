@@ -26,7 +26,7 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// The test command's exit code. A shell that ignores the command exits with 0.
 const TEST_EXIT_CODE: i32 = 42;
 
-/// The result of [`try_login`] in that case.
+/// The result of [`try_login`] if the shell ignores the test command.
 pub(crate) const COMMAND_IGNORED: &str = "the login works, but does not run its command";
 
 pub(crate) const AGENT_VAR: &str = "SSH_AUTH_SOCK";

@@ -1,4 +1,5 @@
-//! Asks the ssh that runs a pick for its configuration.
+//! Queries the configuration of the ssh process that has started peermon to choose a host for an alias (`ssh lab`). It
+//! runs that ssh again with `-G` and the same arguments.
 
 use std::ffi::OsString;
 use std::fs;
@@ -20,7 +21,8 @@ pub(super) struct CallingSsh<'a> {
 }
 
 impl CallingSsh<'_> {
-    /// The configuration that it would use with `name` in place of the alias, and with these lines in the pick.
+    /// The configuration that this ssh would use with `name` in place of the alias, and with `lines` as further
+    /// options.
     pub fn config_for(&self, name: &str, lines: &[String]) -> EffectiveConfig {
         let mut arguments = self.arguments.to_vec();
         if let Some(index) = SshCommandLine::parse(self.arguments).destination_index {

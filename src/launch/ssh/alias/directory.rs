@@ -1,4 +1,7 @@
 //! The paths of peermon's files in `~/.ssh`.
+//!
+//! Each alias (`ssh lab`) has a *drop-in* file, which `~/.ssh/config` includes. A *pick*, or host choice file, holds
+//! the host that was chosen for one ssh process.
 
 use std::fs::{self, DirBuilder};
 use std::io;

@@ -1,5 +1,8 @@
-//! The settings with which an alias logs in as `ssh HOST` would. ssh matches `Host` blocks against the alias, so the
-//! pick has to repeat those of the host.
+//! Computes the ssh_config lines (the *pick*) with which an alias such as `ssh lab` logs in as `ssh HOST` would.
+//!
+//! ssh matches `Host` blocks against the alias, so those of the chosen host do not apply. This compares the output of
+//! `ssh -G` for both names, and copies what differs. If `Host node3` sets `Port 2222`, a pick of node3 sets that port
+//! too.
 
 use std::net::IpAddr;
 use std::slice;
@@ -90,6 +93,7 @@ impl HostSettings {
             config = ssh.config_for(ssh.alias, &lines);
         }
 
+        // If the plain name has no key, look where `ssh HOST` would, given a verified name or a `HostKeyAlias`.
         let is_key_recorded = has_host_key(name, &config);
         if !is_key_recorded && (is_verified || by_name.host_key_alias.is_some()) {
             let key_name = key_alias(name, &hostname, &by_name);
@@ -100,6 +104,7 @@ impl HostSettings {
             }
         }
 
+        // Copy the settings in which the host differs from the alias.
         let mut keywords = LOGIN_KEYWORDS.to_vec();
         if is_key_recorded {
             keywords.retain(|keyword| !keyword.ends_with("knownhostsfile"));
@@ -127,7 +132,8 @@ impl HostSettings {
             addresses.extend(address_in_family(host, config.family));
         }
 
-        // A jump host that `ssh HOST` does not use may not know the name.
+        // Use the address if the name is unverified or refused, or if the alias has its own jump host, which may not
+        // know the name.
         let has_own_proxy = proxy(&config).is_some() && proxy(&by_name).is_none();
         let needs_address = !is_verified || is_name_refused || (has_own_proxy && config.host_key_alias.is_some());
         if needs_address && let Some(address) = addresses.first() {
@@ -163,8 +169,8 @@ fn has_host_key(name: &str, config: &EffectiveConfig) -> bool {
     entries.is_ok_and(|entries| entries.iter().any(|entry| entry.role == KeyRole::Host))
 }
 
-/// The name under which `ssh HOST` finds the key, unless the key is recorded under the plain `name`, as aliases of
-/// earlier releases did. `None` lets ssh search with and without the port.
+/// Chooses the `HostKeyAlias`: the plain `name` if the key is recorded under it, as aliases of earlier releases did,
+/// and otherwise the name that `ssh HOST` looks up. `None` lets ssh search with and without the port.
 fn key_alias(name: &str, hostname: &str, by_name: &EffectiveConfig) -> Option<String> {
     let names = lookup_names(hostname, by_name);
     if names == [name] {

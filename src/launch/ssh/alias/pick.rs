@@ -1,4 +1,8 @@
-//! `peermon ssh-config pick`, which ssh runs while it reads its settings.
+//! `peermon ssh-config pick`, which ssh runs through `Match exec` when its destination is an alias such as `lab`.
+//!
+//! It chooses a host and writes a *pick*, or host choice file: an ssh_config fragment with that host's settings, which
+//! ssh includes next. The file is named `ALIAS:PID_NAMESPACE:PROCESS` and applies only to that ssh process, because
+//! many logins can share the directory.
 
 use std::env;
 use std::ffi::{OsStr, OsString};
@@ -188,6 +192,7 @@ fn host_choice_file_text(
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let directory = ssh_safe_path(directory)?;
 
+    // A process is identified by its id and its start time, which is field 22 of its `stat` file.
     let owner_check_script =
         format!("read s </proc/$PPID/stat; set -- $s; shift 21; test $PPID.$1 = {owner} || exit 1");
     // The path can contain spaces.

@@ -1,4 +1,5 @@
-//! Connects stdin and stdout to the sshd of the user's sticky host.
+//! `peermon connect`, which a laptop's `ProxyCommand` runs on the gateway. It connects stdin and stdout to the sshd of
+//! the user's sticky host: the previous one if it is still usable, and otherwise the best.
 
 use std::net::{IpAddr, SocketAddr, TcpStream};
 

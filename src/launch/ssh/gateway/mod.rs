@@ -1,4 +1,8 @@
-//! Gives a laptop that has only OpenSSH an alias for the best host. Everything here runs on the gateway.
+//! Gives a laptop that has only OpenSSH an alias for the best host. Everything here runs on the gateway, a lab host
+//! that the laptop can reach.
+//!
+//! `stanza` prints the laptop's configuration, whose `ProxyCommand` runs `connect` here. `keys` lists the host keys to
+//! trust.
 
 pub mod connect;
 pub mod keys;

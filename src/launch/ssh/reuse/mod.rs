@@ -160,8 +160,10 @@ fn connection_key(arguments: &impl Hash, config: &EffectiveConfig) -> String {
     format!("{:016x}", hasher.finish())
 }
 
-/// `ssh -G` prints the same for `ControlMaster no` and `ControlPath none` as for no setting. So this appends other values to
-/// the configuration `files`: ssh uses the first value that it finds.
+/// Whether the user has explicitly set `ControlMaster no` or `ControlPath none`, which `ssh -G` prints like no setting.
+///
+/// This appends other values to a copy of the configuration `files`. ssh uses the first value that it finds, so the
+/// appended ones appear only if the user has set none.
 fn is_multiplexing_disabled(ssh: &SshCommand, files: &[Vec<u8>], mut scratch: File) -> io::Result<bool> {
     for file in files {
         scratch.write_all(file)?;

@@ -1,7 +1,7 @@
-//! The directory of a user's reusable connections.
+//! The directory of a user's reusable ssh connections, each kept open by an ssh master process (`ControlMaster`).
 //!
-//! Connections that are interchangeable have the same key, and their masters listen on `KEY.0`, `KEY.1` and so on. A job locks
-//! such a slot for as long as it runs. A locked slot without a socket is a login in progress.
+//! Connections that are interchangeable have the same key, and their masters listen on `KEY.0`, `KEY.1` and so on. A
+//! job locks such a *slot* for as long as it runs. A locked slot without a socket is a login in progress.
 
 use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -43,7 +43,8 @@ pub(crate) fn is_master(pid: i32) -> bool {
 }
 
 impl Pool {
-    /// `XDG_RUNTIME_DIR` is removed at logout, and the home directory or `TMPDIR` may be shared between hosts.
+    /// The pool is in `/tmp`, because `XDG_RUNTIME_DIR` is removed at logout, and hosts may share the home directory or
+    /// `TMPDIR`.
     pub fn open() -> io::Result<Self> {
         let directory = PathBuf::from(format!("{DIRECTORY_PREFIX}{}", privileges::current_uid()));
         runtime::ensure_dir(&directory, SocketAccess::Private, None).map_err(io::Error::other)?;
@@ -125,14 +126,17 @@ impl Pool {
         Ok(())
     }
 
-    /// ssh creates a socket under a longer name and then links it.
+    /// Lists the slots that have a socket. Names with a second dot are skipped: ssh creates each socket under such a
+    /// temporary name.
     fn socket_names(&self) -> io::Result<impl Iterator<Item = String>> {
         let names = fs::read_dir(&self.0)?.flatten().filter_map(|entry| entry.file_name().into_string().ok());
         Ok(names.filter(|name| name.matches('.').count() == 1))
     }
 
-    /// Locks one byte of the directory, so that no lock file remains however the process ends. A directory allows only shared
-    /// locks, so the lock counts if nobody else has one too.
+    /// Locks the slot `name`, or returns `None` if it is taken. The lock is on one byte of the directory, at an offset
+    /// hashed from the name, so that no lock file remains however the process ends.
+    ///
+    /// A directory allows only shared locks. This therefore takes one, and then checks that nobody else holds one too.
     fn try_lock(&self, name: &str) -> io::Result<Option<ConnectionSlot>> {
         let mut hasher = DefaultHasher::new();
         name.hash(&mut hasher);

@@ -1,4 +1,7 @@
 //! Marks a connection as open with a shared file lock, which the kernel releases however the process ends.
+//!
+//! A user's connections stay on one host (the *sticky* host) while any such *lease* is held, and for some hours after
+//! the file's modification time.
 
 use std::fs::File;
 use std::net::TcpStream;
