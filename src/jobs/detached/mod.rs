@@ -7,6 +7,7 @@
 //!
 //! A job that no host can start is *delayed* until a `recheck` passes. A job is *stalled* if it needs its user, as when
 //! its logins were refused or its runner has died. This file reports and resumes stalled jobs for the job commands.
+//! `scheduler::dispatch` makes the decisions, and the `runner_log` and each job's [`story`] record them.
 
 mod cancellation;
 mod crontab;

@@ -6,7 +6,7 @@
 //!
 //! A *claim* asks one host for resources, and a *grant* is its consent. A request waits in two places: in the local
 //! daemon for its *turn* among its user's requests, and then in the queues of the hosts. Once the work starts, a
-//! *holder* process on the host renews the grant. See `docs/internals/reservations.md`.
+//! process on the host, the *holder*, renews the grant. See `docs/internals/reservations.md`.
 
 pub mod attempts;
 mod claims;
