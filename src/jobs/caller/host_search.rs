@@ -201,8 +201,8 @@ impl<'a> HostSearch<'a> {
     }
 
     /// Whether a queued job should wait because `ssh -G` has failed in an outage of the user directory (such as LDAP).
-    /// The account is then still missing, or a second `ssh -G` works. The login would fail too, or lose the job's
-    /// environment.
+    /// An outage is assumed if the account is still missing, or if a second `ssh -G` works. Without waiting, the login
+    /// would fail too, or lose the job's environment.
     fn has_met_directory_outage(&self, connection: &mut Connection) -> bool {
         let Some(ssh) = &mut connection.ssh else { return false };
         let may_wait = self.mode() == StartMode::Queued && self.requester.may_wait() && self.was_account_known();
@@ -504,8 +504,7 @@ impl<'a> HostSearch<'a> {
         Some(FailedHost { host, kind, step, status, concerns_log_file })
     }
 
-    /// Stores the result for `smarterSSH`, which ranks refusing hosts last, unless the job uses another account or no
-    /// login.
+    /// Stores the result, unless the job uses another account or no login. `smarterSSH` ranks refusing hosts last.
     pub fn record_login(&self, host: NodeId, was_refused: bool) {
         if self.launcher.login().options.login.is_none() && !self.launcher.is_direct(host) {
             refusals::record_login(&self.launcher.query().settings.environment, host, was_refused);

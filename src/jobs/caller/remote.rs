@@ -3,10 +3,11 @@
 //! A [`RemoteJob`] installs no signal handlers and uses only the streams given to it, so one process can control several.
 //!
 //! The *supervisor* runs the command on the job's host. After the login it greets with a banner, receives the
-//! `JobSpec`, reports that it is ready, and starts the command on `ControlMessage::Start`. Both sides send heartbeats,
-//! and give the job up after `lost_after` without one.
+//! `JobSpec`, reports that it is ready, and starts the command on `ControlMessage::Start`. In protocol version 1, only
+//! the ranks of a job on several hosts wait for that message. Both sides send heartbeats, and give the job up after
+//! `lost_after` of silence.
 //!
-//! The outcome tells whether the command may have started, because only a job that has not may be tried again.
+//! The outcome tells whether the command may have started. A job is tried again only if it certainly has not.
 
 use std::io::{self, BufReader, PipeWriter};
 use std::sync::{Arc, Mutex};
