@@ -63,8 +63,8 @@ pub(super) fn check_ticket_lifetime(submission: &Submission, queue: &Queue, cons
 }
 
 /// Chooses the ticket cache for a job's launch process: the runner's copy if there is one, and otherwise the
-/// submitter's cache. If that is unusable, the cache of the command that last resumed jobs replaces it, given a valid
-/// ticket for the same principal.
+/// submitter's cache. If that is unusable, the cache of the command that last resumed jobs replaces it, provided that
+/// it has a valid ticket for the same principal.
 pub(super) fn cache_for_launch(submission: &Submission, history: &LoginHistory) -> Option<String> {
     let latest = history.latest_kerberos_cache();
     let Some(original) = submission.kerberos_ticket.clone().or_else(|| KerberosTicket::in_cache(latest.as_ref()?))

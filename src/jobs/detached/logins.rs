@@ -7,11 +7,13 @@
 //! | File | Meaning | Lifetime |
 //! | --- | --- | --- |
 //! | `checked-HASH` | A check or login has passed | Ten minutes, or until a refusal |
-//! | `refused-CREDENTIALS-OPTIONS-HOST` | A host has refused this login | Until a retry is due |
-//! | `retried` | The number of retries, which lengthens the pause | Until `ssh-config prepare` |
+//! | `refused-CREDENTIALS-OPTIONS-HOST` | A host has refused this login | Until a retry or a passed check |
+//! | `retried` | The retry count, which lengthens the pause | Until no refusal follows a retry for an hour |
 //! | `accepted` | The logins that have worked | The latest 32 |
 //! | `offered-HASH` | A session's credentials have prompted a retry | Until a refusal |
-//! | `agent`, `kerberos-cache` | Credentials for jobs that have lost theirs | Until replaced |
+//! | `agent`, `kerberos-cache` | Where jobs that have lost their credentials find others | Until replaced |
+//!
+//! `ssh-config prepare` removes the refusals, and the retry count with them.
 
 use std::ffi::OsString;
 use std::fmt::Debug;

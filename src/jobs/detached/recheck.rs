@@ -1,4 +1,4 @@
-//! Finds out whether a queued job that no host could start can start now, by asking every host that could ever run it.
+//! Checks again on a queued job that no host was able to start, by asking the hosts that could ever run it.
 //!
 //! `Ready` lets the queue launch the job again. `Blocked` lists which hosts have *rejected* it, which means that its
 //! program, directory or log is unusable there. The queue fails a job that all hosts keep rejecting.

@@ -169,8 +169,8 @@ impl Submission {
         self.record.id
     }
 
-    /// The client port of the user's `net up` network, if the job was submitted to it. A rerun needs the port, because
-    /// commands find that network by themselves only while its daemon runs.
+    /// The client port of the user's `net up` network, if the job was submitted to it. The job's launch needs the port,
+    /// because commands find that network by themselves only while its daemon runs.
     pub fn private_network_port(&self) -> Option<Port> {
         let DaemonSelector::OfPort(port) = self.daemon.selector()? else { return None };
         let environment = Environment::of_process();
