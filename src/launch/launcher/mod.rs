@@ -118,8 +118,8 @@ impl<'a> Launcher<'a> {
     /// Moves the host of the previous login behind the others that are tied for best: `[a, b, c]` becomes `[b, c, a]`.
     /// If that login did work, a second terminal merely opens on another good host.
     ///
-    /// The host keeps its place if each tied host behind it has refused a login or has more `stray_tasks` (load beyond
-    /// the best host's).
+    /// The host keeps its place if each tied host behind it has refused a login or has more `stray_tasks`. Those are
+    /// the tasks beyond the best host's load, counted only for a host that is tied because they are disregarded.
     fn demote_just_tried_host(&self, ranking: &mut Ranking<'_>, refusing: &[NodeId], should_explain: bool) {
         let Some(name) = &self.options.just_tried_host else { return };
         let tied_count = ranking.count_tied_for_best(self.query.policy());

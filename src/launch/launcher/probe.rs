@@ -41,7 +41,8 @@ pub(crate) struct SshConnection {
     /// The ssh command up to the destination. The remote command follows.
     pub command: SshCommand,
     /// Why the host's name is not verified, if it is not. Configured agent and X11 forwarding is then turned off. A job
-    /// also gets only a minimal environment, unless the name has resolved to this host recently.
+    /// also gets only a minimal environment by default, unless the lookup found no address and a recent one found the
+    /// host.
     pub distrust_reason: Option<String>,
     pub name_status: NameStatus,
     /// The name of the user's own account, in case it cannot be looked up.

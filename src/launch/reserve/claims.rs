@@ -1,8 +1,9 @@
 //! Sends a request's claims to the hosts and interprets their answers.
 //!
-//! A *claim* asks one host, through the local daemon, for GPUs or else for its *job slot*, which keeps several waiting
-//! commands from starting on the same idle host. The host answers with a *grant*, or queues the claim. Between current
-//! daemons a claim carries *details*, such as the job's CPUs and memory. See `docs/internals/reservations.md`.
+//! A *claim* asks one host for resources, through the local daemon. The host answers with a *grant*, or queues the
+//! claim. Between current daemons a claim carries *details*, such as the job's CPUs and memory. Work that reserves
+//! nothing else claims the *job slot*, which keeps several waiting commands from starting on the same idle host. See
+//! `docs/internals/reservations.md`.
 
 use std::thread;
 use std::time::Duration;

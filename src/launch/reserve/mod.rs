@@ -291,7 +291,7 @@ impl ReservationRequester {
         attempt: impl FnMut(&mut Self, &mut HostSelectionRound<'_>) -> Result<T, Failure>,
     ) -> Result<(T, HostTableReply), Failure> {
         if self.purpose == ReservationPurpose::Worker {
-            // Workers skip the hosts that they already use, so they must not wait behind other requests.
+            // A pool of workers skips the hosts that it already uses, so its requests differ from all others.
             self.use_separate_queue();
         } else if self.job.shape == 0 {
             self.job.shape = request_constraints_hash(query, self.job.resources, self.job.hosts);

@@ -1,7 +1,7 @@
 //! Works out the destination, options and addresses with which ssh reaches a host.
 //!
 //! A host chooses its own name, so ssh gets the bare name only if it resolves to that host or ssh_config maps it.
-//! Otherwise ssh is given the address, and the name counts as unverified.
+//! Otherwise ssh is given the address.
 
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};

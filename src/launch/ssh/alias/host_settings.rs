@@ -93,7 +93,7 @@ impl HostSettings {
             config = ssh.config_for(ssh.alias, &lines);
         }
 
-        // If the plain name has no key, look where `ssh HOST` would, given a verified name or a `HostKeyAlias`.
+        // If the plain name has no key, look where `ssh HOST` would. That needs a verified name or a `HostKeyAlias`.
         let is_key_recorded = has_host_key(name, &config);
         if !is_key_recorded && (is_verified || by_name.host_key_alias.is_some()) {
             let key_name = key_alias(name, &hostname, &by_name);
@@ -104,7 +104,6 @@ impl HostSettings {
             }
         }
 
-        // Copy the settings in which the host differs from the alias.
         let mut keywords = LOGIN_KEYWORDS.to_vec();
         if is_key_recorded {
             keywords.retain(|keyword| !keyword.ends_with("knownhostsfile"));
