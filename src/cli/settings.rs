@@ -1,9 +1,8 @@
 //! Loads a client's settings, connects to its daemon, and turns connection errors into messages.
 
-use std::io;
 use std::sync::Once;
-use std::thread;
 use std::time::Duration;
+use std::{fs, io, thread};
 
 use crossbeam::channel::{self, RecvTimeoutError};
 
@@ -17,7 +16,7 @@ use crate::client::{
 };
 use crate::config::client::{DaemonPortOrSocket, read_settings_files};
 use crate::config::file::SettingsFileError;
-use crate::config::paths::{DaemonPaths, DaemonScope};
+use crate::config::paths::{DaemonPaths, DaemonScope, RuntimeDirs};
 use crate::config::{Environment, FileSettings, deployment, system_install, user_install};
 use crate::os::fs::nfs;
 use crate::os::net::shared_socket;
@@ -253,7 +252,28 @@ fn hint_for_write_error(reason: &str) -> &'static str {
     matching_entry.map_or("check the file system of the daemon's state directory", |(_, remedy)| remedy)
 }
 
+/// The hint for a user who gave a local daemon's gossip port as the client port. It is `None` if no daemon gossips on `port`.
+pub(crate) fn gossip_port_hint(port: Port) -> Option<String> {
+    let environment = Environment::of_process();
+    let dirs = RuntimeDirs::for_user(&environment, privileges::current_uid());
+    let dirs = dirs.session_daemon_dir.into_iter().chain(dirs.detached_daemon_dirs).chain([dirs.system]);
+
+    dirs.flat_map(fs::read_dir).flatten().flatten().find_map(|entry| {
+        let client_port = entry.file_name().to_str()?.strip_suffix(".sock")?.parse().ok()?;
+        let status = Client::connect(&DaemonSelector::OfPort(client_port), &environment).ok()?.status().ok()?;
+        (status.port == port.get())
+            .then(|| format!("{port} is the daemon's gossip port, but commands need its client port: -p {client_port}"))
+    })
+}
+
 fn no_daemon_hint(daemon: &DaemonSelector) -> String {
+    if let DaemonSelector::OfPort(port) = *daemon
+        && port != Port::CLIENT
+        && let Some(hint) = gossip_port_hint(port)
+    {
+        return hint;
+    }
+
     let environment = Environment::of_process();
     match (daemon, deployment::client_port(&environment)) {
         (DaemonSelector::OfPort(port), Some(deployed_port)) if *port == deployed_port => {

@@ -4,6 +4,7 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
+use nix::errno::Errno;
 use tracing::warn;
 
 use crate::cluster::session::{KeyError, Keyring};
@@ -166,7 +167,7 @@ pub fn load_valid_ips(
     match file {
         // A mistyped path must not allow all addresses.
         DefaultOrExplicitPath::Explicit(path) if !path.exists() => {
-            let error = io::Error::from(io::ErrorKind::NotFound);
+            let error = io::Error::from(Errno::ENOENT);
             Err(ValidIpsError::Unreadable { path: path.clone(), error }.into())
         }
         DefaultOrExplicitPath::Explicit(_) | DefaultOrExplicitPath::Default(_) => Ok((list, warnings)),

@@ -6,6 +6,7 @@ use std::path::Path;
 use super::ConfigFileError;
 use crate::config::daemon::DaemonSettingsError;
 use crate::config::file::SettingsFileError;
+use crate::config::valid_ips::ValidIpsError;
 use crate::os::fs::key_access::{KeyKind, TrustedOwners};
 use crate::os::shell;
 
@@ -34,6 +35,9 @@ pub(crate) fn file_error_hint(error: &ConfigFileError) -> String {
     match error {
         ConfigFileError::SeedFile { .. } => {
             "create the file with one name or IP:PORT per line, or choose another with -f FILE".to_owned()
+        }
+        ConfigFileError::ValidIps(ValidIpsError::Unreadable { error, .. }) if error.kind() == ErrorKind::NotFound => {
+            "create the file with one prefix or CIDR block per line, or choose another with -i FILE".to_owned()
         }
         ConfigFileError::ValidIps(_) => "write one prefix (130.58.68) or CIDR block (10.0.0.0/8) per line".to_owned(),
         ConfigFileError::KeyFileAccess(secret) => {

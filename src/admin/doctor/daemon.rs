@@ -18,7 +18,7 @@ use super::input::{DoctorInput, RunningDaemon, has_systemd};
 use super::{networks, state_dir};
 use crate::cli::render::doctor::Finding;
 use crate::cli::render::units;
-use crate::cli::settings::private_daemon_hint;
+use crate::cli::settings::{gossip_port_hint, private_daemon_hint};
 use crate::cli::{daemon_commands, demo};
 use crate::client::{ClientError, DaemonSelector, Refusal};
 use crate::config::deployment;
@@ -84,10 +84,12 @@ fn diagnose_daemon(input: &DoctorInput) -> Finding {
         Err(ClientError::NoDaemon(_)) if input.deployment.is_some() => missing_deployed_daemon_finding(input),
         Err(ClientError::NoDaemon(_)) if input.port_differs_from_settings() => DoctorCheck::Daemon.fail(
             format!("no daemon answers at client port {}", input.client_port()),
-            format!(
-                "start a daemon with -l {}, or run peermon net up if you created the network that way",
-                input.client_port()
-            ),
+            gossip_port_hint(input.client_port()).unwrap_or_else(|| {
+                format!(
+                    "start a daemon with -l {}, or run peermon net up if you created the network that way",
+                    input.client_port()
+                )
+            }),
         ),
         Err(ClientError::NoDaemon(_)) => diagnose_missing_daemon(input, "no daemon answers"),
         Err(ClientError::Untrusted(_)) => {

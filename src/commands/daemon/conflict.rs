@@ -5,7 +5,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::client::{Client, ClientError, DaemonSelector, Refusal, SkipReason};
 use crate::config::paths::{DaemonEndpoint, DaemonScope};
 use crate::config::values::Port;
-use crate::config::{DaemonSettings, Environment};
+use crate::config::{DaemonSettings, DefaultOrExplicitPath, Environment};
 use crate::os::process::{privileges, processes};
 use crate::os::shell;
 
@@ -34,11 +34,16 @@ pub(super) fn find(settings: &DaemonSettings, environment: &Environment) -> Opti
     let is_gossip_port_free = port.abs_diff(settings.port.get()) > 1;
     let has_other_ports = port != settings.port.get() || client_port != settings.client_port;
     let shares_key = daemon.is_private || (settings.scope == DaemonScope::System && privileges::current_uid() == 0);
+
+    let mut second_daemon_hint = daemon.other_ports_hint(settings);
+    if shares_key && matches!(settings.seeds, DefaultOrExplicitPath::Default(_)) {
+        second_daemon_hint += &format!("; to connect the two, write 127.0.0.1:{port} to a seed file and add -f FILE");
+    }
     if is_gossip_port_free || (has_other_ports && shares_key) {
-        return Some(Failure::new(Exit::Usage, message, daemon.other_ports_hint(settings)));
+        return Some(Failure::new(Exit::Usage, message, second_daemon_hint));
     }
 
-    let alternative = if daemon.is_private { daemon.other_ports_hint(settings) } else { OWN_NETWORK_HINT.to_owned() };
+    let alternative = if daemon.is_private { second_daemon_hint } else { OWN_NETWORK_HINT.to_owned() };
     let hint = match (settings.is_monitor_only, daemon.is_collector) {
         (true, false) => format!("to make it a collector, {}", daemon.collector_commands(true)),
         (false, true) => format!("it is a collector; to make it accept work, {}", daemon.collector_commands(false)),

@@ -22,6 +22,7 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::{HostQuery, report_job_placements};
 use crate::cli::render::{self, table};
+use crate::cli::settings::gossip_port_hint;
 use crate::client::{Client, HostTable};
 use crate::config::values::Count;
 use crate::facts::ignore_missing_sshd;
@@ -257,6 +258,9 @@ impl<'a> Launcher<'a> {
 /// Adds a hint for users who took `-p` for ssh's port option.
 pub(crate) fn add_port_hint(failure: Failure, client: &ClientArgs) -> Failure {
     let (Some(port), Exit::NoDaemon | Exit::Refused) = (client.port, failure.exit) else { return failure };
+    if gossip_port_hint(port).is_some() {
+        return failure;
+    }
     Failure {
         hint: format!("-p is the client port of 'peermon daemon -l'; for the ssh port, use -o Port={port}"),
         ..failure

@@ -139,3 +139,18 @@ fn doctor_opens_lab_of_closed_firewalls() {
 fn help_points_to_the_right_options() {
     check_scenario("misleading_options");
 }
+
+#[test]
+fn tunnel_address_has_an_interface() {
+    check_scenario("tunnel_address");
+}
+
+#[test]
+fn gossip_port_is_recognised() {
+    check_scenario("gossip_port_is_recognised");
+}
+
+#[test]
+fn missing_allowlist_is_named() {
+    check_scenario("missing_allowlist");
+}

@@ -191,7 +191,7 @@ four_commands() {
 
     exits 0 peermon daemon -p 1288 -c --detach
     exits 2 peermon daemon -p 1300
-    stderr_has '^hint: .* -l 1982$'
+    stderr_has '^hint: .* -l 1982; '
     add_worker --proc-root "$LAB_DIR/idle"
 
     exits 0 smarterSSH -- hostname
@@ -258,7 +258,7 @@ workers_list() {
 workers_with_collector() {
     exits 0 peermon daemon -p 1288 -c --detach
     exits 2 peermon daemon -p 1289 -l 1982
-    stderr_has '^hint: .*1289.* -p 1290$'
+    stderr_has '^hint: .*1289.* -p 1290; '
     omits key cat "$LAB_DIR/stderr.log"
 
     start_workers
@@ -437,4 +437,55 @@ misleading_options() {
         stdout_has "$option"
         omits "$option" peermon run -h
     done
+}
+
+# Like Tailscale, the tunnel has a single address, and its routes are in another table.
+tunnel_address() {
+    ip link add tunnel0 type veth peer name tunnel1
+    ip address add 100.64.0.7/32 dev tunnel0
+    for link in tunnel0 tunnel1; do ip link set $link up; done
+    ip route add 100.64.0.0/10 dev tunnel0 table 52
+    ip rule add lookup 52
+
+    for option in '--advertise 100.64.0.7' '--interface tunnel0'; do
+        exits 0 sh -c "peermon daemon --detach $option"
+        exits 0 peermon doctor
+        stdout_has '100.64.0.7.*tunnel0'
+        exits 0 peermon run -n 1 -- printenv GLOO_SOCKET_IFNAME
+        stdout_has 'tunnel0$'
+        exits 0 peermon daemon --user --stop
+    done
+
+    exits 0 peermon daemon --detach
+    exits 0 peermon show --json
+    stdout_has 10.9.8.7
+    omits 100.64.0.7 cat "$LAB_DIR/stdout.log"
+}
+
+gossip_port_is_recognised() {
+    exits 0 peermon daemon -p 1288 --detach
+    exits 2 peermon daemon -p 1300
+    stderr_has '^hint: .* -l 1982; .* -f FILE$'
+    grep -o '127.0.0.1:[0-9]*' "$LAB_DIR/stderr.log" >seeds
+    exits 0 peermon daemon -p 1300 -l 1982 -f seeds --detach
+    has_peer() { exits 0 peermon query --all --count && stdout_has '^2$'; }
+    eventually has_peer
+
+    exits 3 peermon query -p 1288
+    stderr_has '^hint: .*gossip port.* -p 1981$'
+    exits 1 peermon doctor -p 1288
+    stdout_has 'fix: .*gossip port.* -p 1981$'
+    exits 125 smarterSSH -p 1300 -- true
+    stderr_has '^hint: .*gossip port.* -p 1982$'
+    exits 0 smarterSSH -p 1982 -i
+    exits 125 smarterSSH -p 2222 -- true
+    stderr_has '-o Port=2222$'
+}
+
+missing_allowlist() {
+    exits 2 peermon daemon -i absent
+    stderr_has 'cannot read .*absent: No such file'
+    stderr_has '^hint: create the file .* -i FILE$'
+    echo 10.0.0.0/8 >absent
+    exits 0 peermon daemon -i absent --detach
 }

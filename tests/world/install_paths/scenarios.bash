@@ -335,7 +335,7 @@ manual_start_keeps_history() {
 second_network_gets_key_advice() {
     exits 0 'sudo ./install.sh'
     exits 2 'sudo peermon daemon -p 1289 -l 1982'
-    shows '^hint: .* -p 1290$'
+    shows '^hint: .* -p 1290; '
 
     exits 2 'peermon daemon --user -l 1982'
     shows '^hint: .*--key-file FILE'

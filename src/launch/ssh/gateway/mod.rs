@@ -20,6 +20,7 @@ use crate::cli::console::Console;
 use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
+use crate::cli::settings::gossip_port_hint;
 use crate::client::Port;
 use crate::model::HostView;
 
@@ -57,6 +58,9 @@ impl GatewayOptions {
             return failure;
         }
         let Some(port) = self.client.port else { return failure };
+        if gossip_port_hint(port).is_some() {
+            return failure;
+        }
         Failure { hint: format!("{}; for the hosts' ssh port, use --ssh-port {port}", failure.hint), ..failure }
     }
 
