@@ -339,11 +339,11 @@ fn queue_stalls_if_no_host_key_is_known() {
 for number in 1 2; do exits 255 'ssh-config prepare' peermon run --detach --exclude node8 -- true; done
 same "$(attempts)" 10
 
-peermon drain -p 8 >/dev/null
+on 8 peermon drain --reason repair
 eventually has_hosts 5
 id=$(peermon run --detach --where 'name == node8' -- true)
 : >~/.ssh/known_hosts
-peermon undrain -p 8
+on 8 peermon undrain
 eventually grep -rqs 'host key of node8 is not known' ~/.local/state/peermon/jobs/queue --include "$id.reason"
 peermon ssh-config prepare --yes
 peermon wait --timeout 50 "$id"

@@ -118,7 +118,7 @@ fn job_resumed_before_net_up_runs() {
     let Some(lab) = SshLab::new(1, Homes::Separate) else { return };
     let on_node1 = |line: &str| lab.run_as("ada", &format!("ssh node1 '{EXECUTABLE} {line}'"));
     lab.stdout_as("ada", "peermon net up node1");
-    assert_eq!(on_node1("drain").code, Some(0));
+    assert_eq!(on_node1("drain --reason repair").code, Some(0));
     let id = on_node1("run --detach -- true").stdout;
     let id = id.trim();
 
