@@ -1,14 +1,14 @@
 //! Which hosts need attention. `top`, the dashboard and the monitoring output share this definition.
 
+use super::down_hosts::is_down;
 use super::host_table::is_loopback_only_host;
 use crate::client::HostTable;
 use crate::facts::{Problem, Severity};
 use crate::model::{HostState, HostView};
 
-/// Whether `host` stopped without announcing it. The old row of a host that has changed its address does not count.
+/// Whether `host` stopped without announcing it, within the last day.
 pub(crate) fn is_missing(host: &HostView, table: &HostTable) -> bool {
-    matches!(host.state, HostState::Suspect | HostState::Dead)
-        && !table.hosts.iter().any(|other| other.state.is_available() && other.name == host.name)
+    host.state != HostState::Left && is_down(host, table) && !host.is_long_gone()
 }
 
 /// The severity and name of each reason why `host` needs attention.

@@ -1,6 +1,7 @@
-//! Down hosts that have expired from the gossip table but are still in the history.
+//! The *expired* hosts: those that are down and have left the gossip table, but that the history knows for four days.
 //!
-//! Only listings and metrics add them. Placement and DNS use the daemon's table unchanged.
+//! A command that lists hosts gets them with [`HostQuery::fetch_known_hosts`]. One that chooses hosts ranks the daemon's
+//! table unchanged, and calls [`HostQuery::known_hosts`] only before it complains about a name or a request.
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -8,12 +9,22 @@ use std::net::Ipv4Addr;
 
 use super::host_query::HostQuery;
 use super::settings::LoadedSettings;
-use crate::client::{DaemonSelector, HostTable};
-use crate::model::{HistoryQuery, HostHistory, HostName, HostState, HostView, NodeId};
+use crate::client::{Client, ClientError, DaemonSelector, HostTable};
+use crate::model::{HistoryPeriod, HistoryQuery, HostHistory, HostName, HostState, HostView, LabEvent, NodeId};
+
+/// `table`, followed by the expired hosts.
+pub(crate) fn with_expired_hosts(
+    settings: &LoadedSettings,
+    daemon: &DaemonSelector,
+    mut table: HostTable,
+) -> HostTable {
+    merge_expired_hosts(&mut table, &fetch_expired_hosts(settings, daemon));
+    table
+}
 
 /// Appends the expired hosts to `table`.
 pub(crate) fn append_expired_hosts(query: &HostQuery, table: &mut HostTable) {
-    merge_expired_hosts(table, &fetch_expired_hosts(&query.settings, &query.daemon).unwrap_or_default());
+    merge_expired_hosts(table, &fetch_expired_hosts(&query.settings, &query.daemon));
 }
 
 /// Appends the hosts in `expired_hosts` whose names are not in `table`.
@@ -26,37 +37,59 @@ pub(crate) fn merge_expired_hosts(table: &mut HostTable, expired_hosts: &[HostVi
     }
 }
 
-/// A row for each host that the history records as down. `None` if the daemon keeps no history.
-pub(crate) fn fetch_expired_hosts(settings: &LoadedSettings, daemon: &DaemonSelector) -> Option<Vec<HostView>> {
-    let (mut client, mut history, _) =
-        settings.request(daemon, |client| client.history(&HistoryQuery::Then(0))).ok()?;
+/// Whether `host` is down. The old row of a host that has changed its address does not count.
+pub(crate) fn is_down(host: &HostView, table: &HostTable) -> bool {
+    !host.state.is_available() && !table.hosts.iter().any(|other| other.state.is_available() && other.name == host.name)
+}
+
+/// Like [`request_expired_hosts`], but empty if the daemon keeps no history.
+pub(crate) fn fetch_expired_hosts(settings: &LoadedSettings, daemon: &DaemonSelector) -> Vec<HostView> {
+    settings.request(daemon, request_expired_hosts).map(|(_, hosts, _)| hosts).unwrap_or_default()
+}
+
+/// A row for each host that the history records as down.
+pub(crate) fn request_expired_hosts(client: &mut Client) -> Result<Vec<HostView>, ClientError> {
+    let mut history = client.history(&HistoryQuery::Then(0))?;
     history.hosts.retain(|host| matches!(&*host.state, "dead" | "left" | "suspected"));
     if history.hosts.is_empty() {
-        return Some(Vec::new());
+        return Ok(Vec::new());
     }
 
-    let events = client.history(&HistoryQuery::Events).ok()?.events;
-    let to_host_view = |host: &HostHistory| {
-        let last_event = events.iter().rfind(|event| event.name == host.name);
-        HostView {
-            // History replies have no ids, but a selection needs one that is stable.
-            id: NodeId::from_u64(BuildHasherDefault::<DefaultHasher>::default().hash_one(host.name.as_str())),
-            addresses: Vec::new(),
-            state: if host.state == "left" { HostState::Left } else { HostState::Dead },
-            age_hundredths: last_event.map_or(history.since_seconds, |event| event.ago_seconds).saturating_mul(100),
-            labels: last_event
-                .iter()
-                .filter(|event| event.reason.starts_with("seat="))
-                .filter_map(|event| event.reason.parse().ok())
-                .collect(),
-            not_offered: true,
-            ..HostView::without_metrics(host.name.clone(), Ipv4Addr::UNSPECIFIED.into(), 0)
-        }
-    };
-
+    let events = client.history(&HistoryQuery::Events)?.events;
     // An older daemon keeps no readings.
     let last_rows = client.down_hosts().map(|table| table.hosts).unwrap_or_default();
-    Some(history.hosts.iter().map(|host| with_last_readings(to_host_view(host), &last_rows)).collect())
+
+    let mut hosts = Vec::new();
+    for host in &history.hosts {
+        let sample_age_seconds = host.recent.ended_seconds;
+        if sample_age_seconds > HistoryPeriod::DAY_SECONDS {
+            hosts.push(row_without_readings(host, sample_age_seconds, None));
+            continue;
+        }
+
+        let last_event = events.iter().rfind(|event| event.name == host.name);
+        let recorded_seconds = history.since_seconds.min(HistoryPeriod::DAY_SECONDS);
+        let age_seconds = last_event.map_or(recorded_seconds, |event| event.ago_seconds);
+        hosts.push(with_last_readings(row_without_readings(host, age_seconds, last_event), &last_rows));
+    }
+    Ok(hosts)
+}
+
+fn row_without_readings(host: &HostHistory, age_seconds: u64, last_event: Option<&LabEvent>) -> HostView {
+    HostView {
+        // History replies have no ids, but a selection needs one that is stable.
+        id: NodeId::from_u64(BuildHasherDefault::<DefaultHasher>::default().hash_one(host.name.as_str())),
+        addresses: Vec::new(),
+        state: if host.state == "left" { HostState::Left } else { HostState::Dead },
+        age_hundredths: age_seconds.saturating_mul(100),
+        labels: last_event
+            .iter()
+            .filter(|event| event.reason.starts_with("seat="))
+            .filter_map(|event| event.reason.parse().ok())
+            .collect(),
+        not_offered: true,
+        ..HostView::without_metrics(host.name.clone(), Ipv4Addr::UNSPECIFIED.into(), 0)
+    }
 }
 
 fn with_last_readings(host: HostView, last_rows: &[HostView]) -> HostView {

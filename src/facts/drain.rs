@@ -30,6 +30,12 @@ const REASON_BYTES_MAX: usize = 128;
 /// Longer user names are truncated.
 pub const AUTHOR_LEN_MAX: usize = 16;
 
+/// The author of a drain that a failing health check causes.
+pub const HEALTH_DRAIN_AUTHOR: &str = "a check";
+
+/// The author of the drain during boot and shutdown.
+pub const SHUTDOWN_DRAIN_AUTHOR: &str = "/run/nologin";
+
 pub(super) const DRAIN_FACT: Fact = Fact::optional(
     FACT_NUMBER,
     FactKind::Metadata,
@@ -149,6 +155,12 @@ impl Drain {
         } else {
             facts.metadata_facts.put(DRAIN_DETAILS_FACT_NUMBER, &details);
         }
+    }
+
+    /// Whether a user ordered the drain. The author of any other is a health check or the path of a file.
+    #[must_use]
+    pub fn is_manual(&self) -> bool {
+        self.author != HEALTH_DRAIN_AUTHOR && !self.author.contains('/')
     }
 
     /// Seconds since `host` was drained.

@@ -58,8 +58,8 @@ pub use custom::{
     text_values_from_host as custom_text_of,
 };
 pub use drain::{
-    AUTHOR_LEN_MAX, DRAIN_REASON_FIELD, DRAINED_UNTIL_FIELD, Drain, REASON_CHARS_MAX, from_host as drain_of,
-    sanitize_drain_reason,
+    AUTHOR_LEN_MAX, DRAIN_REASON_FIELD, DRAINED_UNTIL_FIELD, Drain, HEALTH_DRAIN_AUTHOR, REASON_CHARS_MAX,
+    SHUTDOWN_DRAIN_AUTHOR, from_host as drain_of, sanitize_drain_reason,
 };
 pub use fact::{FIRST_OPTIONAL_FACT_NUMBER, Fact, FactKind};
 pub use fields::{FIELDS, Field, HostDetailSection, Unit, UnknownField, Value, field_list_help};

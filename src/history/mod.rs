@@ -71,7 +71,7 @@ const STEPS_PER_HOUR: u64 = AGGREGATES_PER_HOUR as u64 * STEPS_PER_CELL;
 /// The step at which a new history starts. It leaves room for a month of backfill.
 const FIRST_STEP: u64 = 31 * 24 * STEPS_PER_HOUR;
 
-/// Hours for which five-minute cells are kept, and for which a host that is down stays listed.
+/// Hours for which five-minute cells are kept.
 const DAY_HOURS: u16 = 24;
 
 /// Memory limit for the last day of all hosts. At the limit, new hosts get no history.

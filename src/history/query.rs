@@ -56,6 +56,9 @@ impl History {
                 } else if u64::from(*age_seconds) <= reply.since_seconds {
                     reply.hosts = self.archived_snapshot_at(step, ended_seconds);
                 }
+                if step == self.step {
+                    reply.hosts.extend(self.long_gone_hosts(now));
+                }
                 reply.heard_from = self.sources(now, None, step..step + 1);
             }
         }
@@ -204,6 +207,25 @@ impl History {
             };
             let figures = ring.values_at_step(step, self.step, self.aggregate_count);
             hosts.push(snapshot_row(log, state, ended_seconds, figures));
+        }
+        hosts
+    }
+
+    /// The hosts that went down between one and four days ago. Each row has no metrics, and is dated when its host was last up.
+    fn long_gone_hosts(&self, now: Timestamp) -> Vec<HostHistory> {
+        let start = self.step_at_age(now, HistoryPeriod::DOWN_HOST_SECONDS).max(self.retention_start());
+
+        let mut hosts = Vec::new();
+        for id in self.latest_ids().values().filter(|id| !self.hosts.contains_key(id)) {
+            if let Some(log) = self.logs.get(id).filter(|log| log.was_seen())
+                && let Some(last_up) = log.presence.ranges(start..self.step, Status::Up).last()
+                && let Some(departure) = last_change(&log.events(), self.step).filter(Event::is_departure)
+            {
+                let age_seconds = self.age_of_step(now, last_up.end - 1);
+                if age_seconds > HistoryPeriod::DAY_SECONDS {
+                    hosts.push(snapshot_row(log, departure.kind.as_str(), age_seconds, Vec::new()));
+                }
+            }
         }
         hosts
     }

@@ -10,7 +10,7 @@ use super::serde_adapters;
 pub enum HistoryQuery {
     /// The last day of one host.
     Host(HostName),
-    /// All hosts as they were this many seconds ago.
+    /// All hosts as they were this many seconds ago. The present includes the hosts that went down in the last four days.
     Then(u32),
     /// The last day's events of all hosts.
     Events,
@@ -28,6 +28,9 @@ pub struct HistoryPeriod {
 impl HistoryPeriod {
     /// The age up to which a daemon keeps five-minute cells.
     pub const DAY_SECONDS: u64 = 24 * 3_600;
+
+    /// How long a host that is down stays listed: a long weekend.
+    pub(crate) const DOWN_HOST_SECONDS: u64 = 4 * Self::DAY_SECONDS;
 
     /// The longest history that a daemon keeps.
     pub const MONTH_SECONDS: u64 = 30 * Self::DAY_SECONDS;

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use super::history::HistoryPeriod;
 use super::metadata::Label;
 use super::node::{HostName, NodeId};
 use super::record::OptionalFacts;
@@ -119,6 +120,16 @@ impl HostView {
     pub fn is_available(&self) -> bool {
         let accepts_work = !self.collector && !self.not_offered;
         self.state.is_available() && accepts_work && self.load1_hundredths.is_some() && self.cores.is_some()
+    }
+
+    /// Whether this is a down host that only the history knows. Its address, size, labels and version are unknown.
+    pub(crate) fn lacks_readings(&self) -> bool {
+        self.address.is_unspecified()
+    }
+
+    /// Whether the history lists this host as down for more than a day. It raises no alarm, because it may have been retired.
+    pub(crate) fn is_long_gone(&self) -> bool {
+        self.lacks_readings() && self.age_hundredths > HistoryPeriod::DAY_SECONDS * 100
     }
 }
 

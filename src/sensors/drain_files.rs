@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 
 use super::machine::LocalMachine;
-use crate::facts::Drain;
+use crate::facts::{Drain, SHUTDOWN_DRAIN_AUTHOR};
 use crate::os::clock;
 use crate::os::fs::text_file;
 
@@ -22,7 +22,7 @@ impl DrainFile {
         let files = [
             ("peermon/drain", machine.etc.join("peermon/drain")),
             ("/etc/nologin", machine.etc.join("nologin")),
-            ("/run/nologin", machine.run.join("nologin")),
+            (SHUTDOWN_DRAIN_AUTHOR, machine.run.join("nologin")),
         ];
         files.into_iter().find_map(|(file, path)| {
             let modified = u64::try_from(fs::metadata(&path).ok()?.mtime()).unwrap_or(0);

@@ -13,6 +13,7 @@ use std::time::Duration;
 use super::timeout::with_timeout;
 use crate::cli::console::Console;
 use crate::cli::daemon_commands;
+use crate::cli::down_hosts;
 use crate::cli::render::units;
 use crate::cli::settings::default_daemon;
 use crate::client::{Client, ClientError, DaemonEndpoint, DaemonSelector, HostTable, Port};
@@ -141,6 +142,16 @@ pub(crate) struct FilePaths {
 }
 
 impl DoctorInput {
+    /// A copy of the daemon's `table`, followed by the hosts that have been down for too long to be in it.
+    pub fn known_hosts(&self, table: &HostTable) -> HostTable {
+        let client = Client::connect(&self.selected_daemon, &self.environment);
+        let expired_hosts = client.and_then(|mut client| down_hosts::request_expired_hosts(&mut client));
+
+        let mut table = table.clone();
+        down_hosts::merge_expired_hosts(&mut table, &expired_hosts.unwrap_or_default());
+        table
+    }
+
     /// Queries the daemon, which starts its connectivity probe, and locates its files.
     pub fn collect(
         target: DaemonPortOrSocket,

@@ -13,11 +13,13 @@ use super::{NO_DAEMON_MESSAGE, OLD_DAEMON_MESSAGE, OLDER_VERSION_REJECT_REASON, 
 use crate::cli::daemon_commands;
 use crate::cli::render::doctor::Finding;
 use crate::cli::render::units;
+use crate::client::HostTable;
 use crate::cluster::session::RejectReason;
 use crate::config::paths::DaemonScope;
 use crate::model::{Checkup, DaemonStatus, PeerFinding, Reachability, RejectCount, SeedFinding, SeedState};
 use crate::os::net::addresses;
 use crate::os::{services, shell};
+use crate::scheduler::placement::find_hosts_by_name;
 
 /// A new daemon normally discovers its peers well within this time.
 const JOIN_GRACE_SECONDS: u64 = 3;
@@ -158,9 +160,18 @@ pub(crate) fn check_seeds(input: &DoctorInput) -> Finding {
         is_deployed_network: input.deployment.is_some(),
         has_only_loopback: addresses::has_only_loopback(),
         sudo: input.sudo_prefix(),
+        are_silent_seeds_down: are_silent_seeds_down(checkup, &input.known_hosts(&running_daemon.table)),
     };
     evaluate_seeds(checkup, &running_daemon.status, &context, |port| {
         firewall::open_ports_command(port, input.daemon_scope)
+    })
+}
+
+/// Whether every seed that did not respond is a known host that is down.
+fn are_silent_seeds_down(checkup: &Checkup, known_hosts: &HostTable) -> bool {
+    checkup.seeds.iter().filter(|seed| seed.state == SeedState::Silent).all(|seed| {
+        let hosts = find_hosts_by_name(&known_hosts.hosts, host_part_of_address(&seed.machine));
+        !hosts.is_empty() && hosts.iter().all(|host| !host.state.is_available())
     })
 }
 
@@ -182,6 +193,8 @@ struct SeedFixContext<'a> {
     has_only_loopback: bool,
     /// The prefix of a command that changes the seed list.
     sudo: &'a str,
+    /// The seeds' silence is no sign of a firewall.
+    are_silent_seeds_down: bool,
 }
 
 /// A `mkdir` prefix for the fix, if the file's directory is missing.
@@ -231,6 +244,10 @@ fn evaluate_seeds(
     let are_all_seeds_silent =
         responding_count == 0 && failing_seeds.iter().all(|seed| seed.state == SeedState::Silent);
     if are_all_seeds_silent && checkup.peers.iter().any(|peer| peer.reach == Reachability::Reaches) {
+        if context.are_silent_seeds_down {
+            return warn_about_down_seeds(&summary, first, status, context);
+        }
+
         let port = status.port;
         let second_port = status.port.saturating_add(1);
         let mut message =
@@ -268,6 +285,21 @@ fn evaluate_seeds(
         fix += &format!("; if its key differs, {}", suggest_sharing_key(first, checkup, status));
     }
     if responding_count > 0 { DoctorCheck::Seeds.warn(message, fix) } else { DoctorCheck::Seeds.fail(message, fix) }
+}
+
+fn warn_about_down_seeds(
+    summary: &str,
+    seed: &SeedFinding,
+    status: &DaemonStatus,
+    context: &SeedFixContext<'_>,
+) -> Finding {
+    let key_note = if status.keyed { ", or have returned with another key" } else { "" };
+    let mut fix = format!("if they are running: {}", suggest_seed_fix(seed, context));
+    if !context.is_deployed_network {
+        let file = shell::quote_path(context.file);
+        fix = format!("add a host that stays on to {file} and {}; {fix}", context.reload_daemon_command);
+    }
+    DoctorCheck::Seeds.warn(format!("{summary}: the seeds are down{key_note}"), fix)
 }
 
 /// The commands that give this host and `seed` the same key. If this host has peers, it keeps its key and the seed
@@ -408,6 +440,7 @@ mod tests {
             doctor_command: "peermon doctor",
             has_only_loopback: false,
             sudo: "",
+            are_silent_seeds_down: false,
         }
     }
 

@@ -19,6 +19,7 @@ use std::sync::Once;
 use super::args::{ChooseArgs, ClientArgs};
 use super::console::Console;
 use super::criteria::{self, CriteriaError};
+use super::down_hosts;
 use super::exit::{Exit, Failure};
 use super::host_table::isolation_warning;
 use super::render::names::HostNamingMode;
@@ -58,7 +59,7 @@ pub(crate) struct HostTableReply {
     pub client: Client,
     /// All its hosts.
     pub table: HostTable,
-    /// Warnings for the user, including options that had no effect.
+    /// Warnings for the user.
     pub warnings: Vec<String>,
 }
 
@@ -129,7 +130,7 @@ impl HostQuery {
     pub fn fetch_and_print_warnings(&self, console: &Console) -> Result<HostTableReply, Failure> {
         static ISOLATION_WARNING_ONCE: Once = Once::new();
 
-        let reply = self.fetch_host_table()?;
+        let reply = self.fetch_and_check_options()?;
         reply.warnings.iter().for_each(|warning| console.warn(warning));
         if self.warns_if_isolated
             && console.is_stderr_terminal()
@@ -140,11 +141,33 @@ impl HostQuery {
         Ok(reply)
     }
 
+    /// Like [`Self::fetch_and_print_warnings`], plus the hosts that have been down for too long to be in the table. This is for
+    /// commands that list, explain or check hosts, and do not choose any.
+    pub fn fetch_known_hosts(&self, console: &Console) -> Result<HostTableReply, Failure> {
+        let mut reply = self.fetch_and_print_warnings(console)?;
+        down_hosts::append_expired_hosts(self, &mut reply.table);
+        Ok(reply)
+    }
+
+    /// A copy of `table`, followed by the hosts that have been down for too long to be in it. This asks the daemon.
+    pub fn known_hosts(&self, table: &HostTable) -> HostTable {
+        down_hosts::with_expired_hosts(&self.settings, &self.daemon, table.clone())
+    }
+
+    /// Fetches the host table, with warnings about options that have no effect.
+    pub fn fetch_and_check_options(&self) -> Result<HostTableReply, Failure> {
+        let mut reply = self.fetch_host_table()?;
+        reply.warnings.extend(self.unused_option_warnings(&reply.table));
+        Ok(reply)
+    }
+
     /// Fetches the host table without printing, for commands that poll.
     pub fn fetch_host_table(&self) -> Result<HostTableReply, Failure> {
-        let (client, table, mut warnings) = self.settings.request(&self.daemon, Client::hosts)?;
-        check_filter_names(&self.criteria.filters, &table)?;
-        warnings.extend(self.unused_option_warnings(&table));
+        let (client, table, warnings) = self.settings.request(&self.daemon, Client::hosts)?;
+        if check_filter_names(&self.criteria.filters, &table).is_err() {
+            // All hosts that have the label may be down.
+            check_filter_names(&self.criteria.filters, &self.known_hosts(&table))?;
+        }
         Ok(HostTableReply { client, table, warnings })
     }
 
@@ -183,6 +206,11 @@ impl HostQuery {
     /// Whether a filter or `--min` was given.
     pub fn has_constraints(&self) -> bool {
         !self.criteria.filters.is_empty() || self.min.is_some()
+    }
+
+    /// Whether a filter asks for a size, a label or another lasting property of a host, apart from its name.
+    pub fn needs_host_properties(&self) -> bool {
+        self.criteria.filters.iter().any(Filter::needs_host_properties)
     }
 
     /// Whether `host` matches all filters, regardless of its state and of exclusions.

@@ -6,22 +6,17 @@ use crate::cli::render;
 use crate::client::HostTable;
 use crate::config::closest_match;
 use crate::facts::{FIELDS, disk_space_of};
-use crate::scheduler::placement::{Filter, FilterError, HostPattern, Policy};
+use crate::scheduler::placement::{Filter, FilterError, Policy};
 
 impl HostQuery {
     /// Warnings about options that have no effect.
     pub(super) fn unused_option_warnings(&self, table: &HostTable) -> Vec<String> {
         let mut warnings = Vec::new();
 
-        let matches_no_host = |pattern: &&HostPattern| !table.hosts.iter().any(|host| pattern.matches(host));
-        let unknown_hosts: Vec<String> = self
-            .flags
-            .exclude
-            .iter()
-            .flat_map(|list| &list.0)
-            .filter(matches_no_host)
-            .map(ToString::to_string)
-            .collect();
+        let mut unknown_hosts = self.unmatched_exclusions(table);
+        if !unknown_hosts.is_empty() {
+            unknown_hosts = self.unmatched_exclusions(&self.known_hosts(table));
+        }
         if !unknown_hosts.is_empty() {
             let names = render::fold::fold_with_domains(unknown_hosts.iter().map(String::as_str));
             warnings.push(format!("--exclude: unknown host {names}; run 'peermon query --all' to list the hosts"));
@@ -36,6 +31,12 @@ impl HostQuery {
             warnings.extend(mistaken_free_field_warning(table));
         }
         warnings
+    }
+
+    fn unmatched_exclusions(&self, table: &HostTable) -> Vec<String> {
+        let patterns = self.flags.exclude.iter().flat_map(|list| &list.0);
+        let unmatched = patterns.filter(|pattern| !table.hosts.iter().any(|host| pattern.matches(host)));
+        unmatched.map(ToString::to_string).collect()
     }
 }
 

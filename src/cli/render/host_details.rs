@@ -105,7 +105,10 @@ pub fn host(
     let mut summary = row("State", state_cell(host))
         + &row("Last seen", format!("{} ago", units::format_age(host.age_hundredths)).into())
         + &row("Eligible", describe_eligibility(host, ranking).into());
-    if host.address.is_unspecified() {
+    if host.is_long_gone() {
+        let text = format!("kept for only a day; see peermon history {} --since 7d", host.name.short());
+        summary += &row("Readings", text.into());
+    } else if host.lacks_readings() {
         summary += &row("Readings", "none since the local daemon started; see peermon history".to_owned().into());
     } else if !host.state.is_available() {
         let text = format!("from its last report, {} ago", units::format_age(host.age_hundredths));
@@ -134,7 +137,7 @@ pub fn host(
         format_section("GPUs", gpus::format_host_table(width.saturating_sub(INDENT.len()), &gpus::rows(host), style)),
     ];
     // A host without an address comes from the history, which has none of these fields.
-    if !host.address.is_unspecified() {
+    if !host.lacks_readings() {
         sections.extend(SECTIONS.iter().map(|(kind, title)| format_section(title, fields(*kind))));
     }
     sections.into_iter().flatten().collect::<Vec<_>>().join("\n")

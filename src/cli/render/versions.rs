@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use super::fold::fold_host_names;
+use super::fold::CommonDomain;
 use super::table::format_plain;
 use crate::model::HostView;
 
@@ -43,10 +43,10 @@ fn version_sort_key(version: &str) -> (Vec<u64>, bool, Vec<(u64, String)>) {
 
 /// A line for each version.
 #[must_use]
-pub fn format_table(versions: &[VersionGroup]) -> String {
+pub fn format_table(versions: &[VersionGroup], domain: CommonDomain<'_>) -> String {
     let mut rows = vec![["VERSION", "HOSTS", ""].map(str::to_owned).to_vec()];
     rows.extend(versions.iter().map(|version| {
-        let names = fold_host_names(version.hosts.iter().map(String::as_str));
+        let names = domain.fold(version.hosts.iter().map(String::as_str));
         vec![version.software.clone(), version.hosts.len().to_string(), names]
     }));
     format_plain(&rows)

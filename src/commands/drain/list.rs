@@ -2,16 +2,30 @@
 
 use std::collections::BTreeMap;
 
-use crate::cli::render::{escape_to_one_line, fold, table};
+use crate::cli::down_hosts::is_down;
+use crate::cli::render::fold::CommonDomain;
+use crate::cli::render::{escape_to_one_line, table};
 use crate::cli::time;
-use crate::facts::drain_of;
+use crate::client::HostTable;
+use crate::facts::{SHUTDOWN_DRAIN_AUTHOR, drain_of};
 use crate::model::HostView;
 use crate::os::clock;
 
+/// Whether `host` is drained, or is down and was drained by more than its shutdown. An expired drain does not count.
+pub(super) fn is_listed(host: &HostView, table: &HostTable) -> bool {
+    let Some(drain) = drain_of(host) else { return false };
+    if host.state.is_available() {
+        return true;
+    }
+
+    let has_expired = drain.until.is_some_and(|until| until <= clock::wall_seconds());
+    is_down(host, table) && !has_expired && drain.author != SHUTDOWN_DRAIN_AUTHOR
+}
+
 /// One line for each combination of reason, user and expiry.
-pub(super) fn render(hosts: &[&HostView]) -> String {
+pub(super) fn render(hosts: &[&HostView], domain: CommonDomain<'_>) -> String {
     let mut groups: BTreeMap<_, (u64, Vec<&str>)> = BTreeMap::new();
-    for host in hosts.iter().filter(|host| host.state.is_available()) {
+    for host in hosts {
         let Some(drain) = drain_of(host) else { continue };
         let seconds = drain.seconds_since_drained(host).unwrap_or(0);
         let (longest_seconds, names) =
@@ -28,7 +42,7 @@ pub(super) fn render(hosts: &[&HostView]) -> String {
             user,
             since,
             until.unwrap_or_else(|| "-".to_owned()),
-            fold::fold_host_names(names),
+            domain.fold(names),
         ]);
     }
     table::format_plain(&rows)

@@ -5,6 +5,7 @@ mod list;
 mod remote;
 mod targets;
 
+use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -13,7 +14,7 @@ use crate::cli::args::ClientArgs;
 use crate::cli::console::Console;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::render::fold::fold_host_names;
+use crate::cli::render::fold::{CommonDomain, fold_with_domains};
 use crate::cli::settings::LoadedSettings;
 use crate::cli::time;
 use crate::client::{Client, ClientError, DaemonSelector, DrainOrder, HostTable};
@@ -96,12 +97,20 @@ fn print_drained_hosts(host_args: &[String], local_daemon: &LocalDaemon, console
     let table = local_daemon.fetch_full_table()?;
     targets::check_hosts_known(&hosts, &table, None)?;
 
-    let rows: Vec<&HostView> = if hosts.is_empty() {
+    let mut rows: Vec<&HostView> = if hosts.is_empty() {
         table.hosts.iter().collect()
     } else {
         hosts.iter().filter_map(|host| targets::find_host(&host.host(), &table)).collect()
     };
-    console.print(&list::render(&rows)).map(|()| Exit::Success)
+    rows.retain(|host| list::is_listed(host, &table));
+    let domain = CommonDomain::of(&table.hosts);
+    console.print(&list::render(&rows, domain))?;
+
+    let down_names = domain.fold(rows.iter().filter(|host| !host.state.is_available()).map(|host| host.name.as_str()));
+    if !down_names.is_empty() {
+        console.info(format_args!("down, listed with their last known drain: {down_names}"));
+    }
+    Ok(Exit::Success)
 }
 
 /// Drains `hosts`, or this host if there are none. Undrains them if `drain_request` is `None`.
@@ -141,10 +150,13 @@ fn apply_drain_change(
     } else {
         let names: Vec<String> = updated_hosts.iter().map(|host| host.host()).collect();
         (
-            fold_host_names(names.iter().map(String::as_str)),
+            fold_with_domains(names.iter().map(String::as_str)),
             updated_hosts.into_iter().filter_map(find_host_id).collect(),
         )
     };
+    if let (Some(table), Some(drain_request)) = (table, drain_request) {
+        warn_about_replaced_drains(table, &changed_ids, drain_request, console);
+    }
     if !names.is_empty() {
         let unconfirmed_hosts = local_daemon.wait_until_drain_propagates(&changed_ids, drain_request);
         print_drain_result(
@@ -156,6 +168,21 @@ fn apply_drain_change(
         );
     }
     result.map(|()| Exit::Success)
+}
+
+/// Warns about the changed hosts that a user had drained for another reason. `table` predates the change.
+fn warn_about_replaced_drains(table: &HostTable, changed_ids: &[NodeId], order: &DrainOrder, console: &Console) {
+    let mut names_by_drain: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+    for host in table.hosts.iter().filter(|host| changed_ids.contains(&host.id)) {
+        if let Some(drain) = drain_of(host).filter(|drain| drain.is_manual() && drain.reason != order.reason) {
+            names_by_drain.entry((drain.author, drain.reason)).or_default().push(host.name.as_str());
+        }
+    }
+
+    for ((author, reason), names) in names_by_drain {
+        let names = CommonDomain::of(&table.hosts).fold(names);
+        console.warn(format_args!("replaced {author}'s drain of {names}: {reason}"));
+    }
 }
 
 /// Confirms the change to the hosts `names`. Unless `is_verbose`, prints only an expiry time or a warning.
@@ -173,7 +200,7 @@ fn print_drain_result(
         Some(DrainOrder { reason, .. }) if is_verbose => console.info(format_args!("drained {names}: {reason}")),
         None if !unconfirmed_hosts.is_empty() => console.warn(format_args!(
             "still drained: {}; 'peermon drain --list' shows whether a file or a health check is the cause",
-            fold_host_names(unconfirmed_hosts.iter().map(|host| host.name.as_str()))
+            fold_with_domains(unconfirmed_hosts.iter().map(|host| host.name.as_str()))
         )),
         None if is_verbose => console.info(format_args!("returned {names} to service")),
         Some(_) | None => {}
@@ -199,12 +226,7 @@ impl LocalDaemon {
 
     /// Includes hosts that have been down for long, so that their names are not taken for a reason.
     fn fetch_full_table(&self) -> Result<HostTable, Failure> {
-        let mut table = self.fetch_table()?;
-        down_hosts::merge_expired_hosts(
-            &mut table,
-            &down_hosts::fetch_expired_hosts(&self.settings, &self.daemon).unwrap_or_default(),
-        );
-        Ok(table)
+        Ok(down_hosts::with_expired_hosts(&self.settings, &self.daemon, self.fetch_table()?))
     }
 
     /// Other hosts can be drained from a machine that runs no daemon, or only another user's.

@@ -4,13 +4,16 @@ pub mod args;
 
 use crate::cli::args::ChooseArgs;
 use crate::cli::console::Console;
+use crate::cli::down_hosts::is_down;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::job_list::OwnGpuCache;
+use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::render::names::HostNamingMode;
 use crate::facts::{GpuState, Gpus, gpu_inventory};
 use crate::model::parse::hostlist::{HostList, natural_order};
+use crate::model::{HistoryPeriod, HostState, HostView};
 use args::GpusArgs;
 
 /// Prints the GPUs of the selected hosts.
@@ -21,7 +24,7 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
     let host_filters = ChooseArgs { gpu, ..choose.clone() };
     let query = HostQuery::from_args(&host_filters, &args.client, console)?;
 
-    let mut table = query.fetch_and_print_warnings(console)?.table;
+    let mut table = query.fetch_known_hosts(console)?.table;
     if !args.free {
         OwnGpuCache::annotate_own_gpus_or_warn(&query, &mut table, console);
     }
@@ -39,7 +42,7 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
     }
 
     let mut rows: Vec<GpuRow> = Vec::new();
-    for host in hosts {
+    for host in &hosts {
         let mut host_rows = gpus::rows_for_matching_gpus(host, |gpu| {
             choose.gpu.as_ref().is_none_or(|request| request.matches_hardware(gpu) == Some(true))
         });
@@ -58,6 +61,11 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
         gpus::format_table(&rows, console.colour_style())
     })?;
 
+    if !args.free {
+        hosts.retain(|host| host.state != HostState::Suspect && is_down(host, &table));
+        report_down_gpu_hosts(&hosts, CommonDomain::of(&table.hosts), &query, console);
+    }
+
     if rows.is_empty() {
         return Err(no_gpus_error(args.free, &gpu_inventory(&table.hosts)));
     }
@@ -65,6 +73,25 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
         query.check_enough_hosts(&ranking, &table, None)?;
     }
     Ok(Exit::Success)
+}
+
+/// Names those of `down_hosts` that have GPUs, by their last readings or else by the history.
+fn report_down_gpu_hosts(down_hosts: &[&HostView], domain: CommonDomain<'_>, query: &HostQuery, console: &Console) {
+    let mut recorded_hosts = Vec::new();
+    if down_hosts.iter().any(|host| host.lacks_readings())
+        && let Ok(summary) = query.fetch_summary(HistoryPeriod::last(HistoryPeriod::DOWN_HOST_SECONDS))
+    {
+        recorded_hosts = summary.hosts;
+    }
+
+    let gpu_hosts = down_hosts.iter().filter(|host| match Gpus::from_host(host) {
+        Some(gpus) => !gpus.list.is_empty(),
+        None => recorded_hosts.iter().any(|known| known.name == host.name && known.usage.capacity.gpus.is_some()),
+    });
+    let names = domain.fold(gpu_hosts.map(|host| host.name.as_str()));
+    if !names.is_empty() {
+        console.info(format_args!("down, so their GPUs are not listed: {names}"));
+    }
 }
 
 fn no_gpus_error(only_free: bool, inventory: &str) -> Failure {

@@ -43,7 +43,7 @@ impl<'a> KnownHosts<'a> {
             return Ok(host.name.clone());
         }
 
-        let hint = unknown_host_hint(&pattern.to_string(), &self.table);
+        let hint = unknown_host_hint(&pattern.to_string(), &self.query.known_hosts(&self.table));
         Err(Failure::new(Exit::NoEligibleHost, format_args!("unknown host '{pattern}'"), hint))
     }
 

@@ -1,4 +1,4 @@
-//! `peermon jobs --host` and `--user`. An empty list keeps all jobs.
+//! `peermon jobs --host` and `--user`.
 
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_table::unknown_host_hint;
@@ -13,10 +13,6 @@ pub(super) fn retain_on_hosts(
     patterns: &[HostPattern],
     table: Option<&HostTable>,
 ) -> Result<(), Failure> {
-    if patterns.is_empty() {
-        return Ok(());
-    }
-
     let mut names: Vec<HostName> = Vec::new();
     for pattern in patterns {
         let listed = table.iter().flat_map(|table| &table.hosts).filter(|host| pattern.matches(host));

@@ -7,6 +7,7 @@ mod live;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cli::console::Console;
+use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::job_details::format_details;
@@ -38,7 +39,10 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
     let mut jobs = selection.survey(&session, &args.filter);
     let Selection { snapshot, ids, explicit_ids, is_incomplete, .. } = selection;
 
-    filters::retain_on_hosts(&mut jobs, &args.host, snapshot.table.as_ref())?;
+    if !args.host.is_empty() {
+        let add_expired_hosts = |table| down_hosts::with_expired_hosts(&session.settings, &session.daemon, table);
+        filters::retain_on_hosts(&mut jobs, &args.host, snapshot.table.clone().map(add_expired_hosts).as_ref())?;
+    }
     filters::retain_of_users(&mut jobs, &args.user);
     if args.jobs.is_empty() {
         jobs.retain(|job| {

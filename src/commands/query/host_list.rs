@@ -97,7 +97,7 @@ impl HostListing {
     pub fn fetch(&mut self) -> Result<RenderedOutput, Failure> {
         let mut reply = match self.awaited_reply.take() {
             Some(reply) => reply,
-            None => self.query.fetch_host_table()?,
+            None => self.query.fetch_and_check_options()?,
         };
         if self.shows_reminders {
             let environment = &self.query.settings.environment;

@@ -60,7 +60,10 @@ pub(crate) fn fetch_status(
 
 /// Adds the down hosts that only the history knows. JSON keeps the daemon's own counts.
 fn add_down_hosts_from_history(settings: &LoadedSettings, daemon: &DaemonSelector, counts: &mut StateCounts) {
-    let Some(down) = down_hosts::fetch_expired_hosts(settings, daemon).filter(|down| !down.is_empty()) else { return };
+    let down = down_hosts::fetch_expired_hosts(settings, daemon);
+    if down.is_empty() {
+        return;
+    }
     let Ok((_, mut table, _)) = settings.request(daemon, Client::hosts) else { return };
 
     let table_len = table.hosts.len();

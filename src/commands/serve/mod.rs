@@ -83,7 +83,7 @@ fn read_room_layouts(path: &Path, console: &Console) -> Result<Vec<Room>, Failur
 fn warn_about_startup_problems(query: &HostQuery, rooms: &[Room], args: &ServeArgs, console: &Console) {
     match query.fetch_host_table() {
         Ok(reply) => {
-            let unknown_hosts = seats::unknown_host_names(rooms, &reply.table.hosts).join(" ");
+            let unknown_hosts = seats::unknown_host_names(rooms, &query.known_hosts(&reply.table).hosts).join(" ");
             if !unknown_hosts.is_empty() {
                 console.warn(format_args!(
                     "unknown hosts in the seat plan: {}",

@@ -11,7 +11,7 @@ use crate::cli::host_table::{local_host, unknown_host_hint};
 use crate::cli::job_list::{JobListCache, OwnGpuCache};
 use crate::cli::local_consumers::LocalConsumers;
 use crate::cli::render::{consumers, host_details, json};
-use crate::cli::{down_hosts, time};
+use crate::cli::time;
 use crate::client::HostTable;
 use crate::facts::{FIELDS, SchedulingPolicy};
 use crate::model::HostView;
@@ -23,12 +23,11 @@ use args::ShowArgs;
 /// Prints every host with the given name or address, or else this host.
 pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
     let query = HostQuery::with_defaults(&args.client, console)?;
-    let mut reply = query.fetch_and_print_warnings(console)?;
+    let mut reply = query.fetch_known_hosts(console)?;
     let mut table = reply.table;
     if !args.json {
         OwnGpuCache::annotate_own_gpus_or_warn(&query, &mut table, console);
     }
-    down_hosts::append_expired_hosts(&query, &mut table);
 
     let mut own_consumers = None;
     if let Some(host) = table.hosts.iter_mut().find(|host| host.id == table.own)

@@ -127,7 +127,7 @@ fn host_mistaken_for_pool_error(args: &SshArgs, console: &Console) -> Option<Fai
     let target = args.target.as_ref()?;
     let name = target.pool.as_ref()?;
     let query = HostQuery::with_defaults(&args.client, console).ok()?;
-    let hosts = query.fetch_host_table().ok()?.table.hosts;
+    let hosts = query.known_hosts(&query.fetch_host_table().ok()?.table).hosts;
     let is_known_host = hosts.iter().any(|host| [host.name.as_str(), host.name.short()].contains(&name.as_str()));
     if !is_known_host || query.settings.files.pool.0.contains_key(name) {
         return None;

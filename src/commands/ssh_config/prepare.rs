@@ -13,7 +13,7 @@ use crate::cli::console::Console;
 use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
-use crate::cli::render::fold::fold_host_names;
+use crate::cli::render::fold::fold_with_domains;
 use crate::client::HostTable;
 use crate::commands::mpigen::names::share_host_keys;
 use crate::jobs::detached;
@@ -43,7 +43,7 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
     let PrepareArgs { yes, exclude, filters, pool, login, options, jump, config, client } = args.clone();
     let choose = ChooseArgs { exclude, filters, pool, ..ChooseArgs::default() };
     let query = HostQuery::from_args(&choose, &client, console)?;
-    let table = query.fetch_and_print_warnings(console)?.table;
+    let table = query.fetch_known_hosts(console)?.table;
     if demo::is_demo(&query.daemon) {
         console.info("nothing to prepare: the demo's simulated hosts need no keys");
         return Ok(Exit::Success);
@@ -123,7 +123,7 @@ fn select_hosts<'t>(query: &HostQuery, table: &'t HostTable, console: &Console) 
     if !down.is_empty() {
         console.warn(format_args!(
             "skipped hosts that are down: {}",
-            fold_host_names(down.iter().map(|host| host.name.as_str()))
+            fold_with_domains(down.iter().map(|host| host.name.as_str()))
         ));
     }
     if up.is_empty() {
@@ -229,7 +229,7 @@ fn save_unknown_host_keys(
         names_by_file.entry(&key.file).or_default().push(name.as_str());
     }
     for (file, names) in names_by_file {
-        console.print(&format!("Recorded in {}: {}\n", file.display(), fold_host_names(names)))?;
+        console.print(&format!("Recorded in {}: {}\n", file.display(), fold_with_domains(names)))?;
     }
     Ok(true)
 }
@@ -263,20 +263,20 @@ fn report_login_results(results: &[(&HostView, LoginCheckResult)], console: &Con
     }
 
     if !unknown_key_hosts.is_empty() {
-        let message = format!("{}: the host key is not recorded", fold_host_names(unknown_key_hosts));
+        let message = format!("{}: the host key is not recorded", fold_with_domains(unknown_key_hosts));
         console.print_failure(&Failure::new(Exit::Failed, message, "confirm the keys on a terminal, or add --yes"));
     }
     if let Some((_, fix)) = hosts_needing_agent.first() {
         console.warn(format_args!(
             "logins to {} need your forwarded ssh agent, so jobs that start after you disconnect will fail; {fix}",
-            fold_host_names(hosts_needing_agent.iter().map(|(name, _)| *name))
+            fold_with_domains(hosts_needing_agent.iter().map(|(name, _)| *name))
         ));
     }
 
     let failed_count = results.len() - working_hosts.len();
     let exit = if working_hosts.is_empty() { Exit::Failed } else { Exit::Partial };
     if !working_hosts.is_empty() {
-        console.print(&format!("Unattended logins work: {}\n", fold_host_names(working_hosts)))?;
+        console.print(&format!("Unattended logins work: {}\n", fold_with_domains(working_hosts)))?;
     }
     if failed_count == 0 {
         return Ok(Exit::Success);

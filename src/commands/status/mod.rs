@@ -19,11 +19,8 @@ pub fn run(args: &StatusArgs, console: &Console) -> Result<Exit, Failure> {
     let exit = watch::print_once(|| status::fetch_status(&settings, &daemon, format), console)?;
 
     if !args.json {
-        let (_, mut host_table, _) = settings.request(&daemon, Client::hosts)?;
-        down_hosts::merge_expired_hosts(
-            &mut host_table,
-            &down_hosts::fetch_expired_hosts(&settings, &daemon).unwrap_or_default(),
-        );
+        let (_, host_table, _) = settings.request(&daemon, Client::hosts)?;
+        let host_table = down_hosts::with_expired_hosts(&settings, &daemon, host_table);
         console.print(&format!("\n{}", table::format_hosts_by_state(&host_table.hosts, console.colour_style())))?;
     }
     Ok(exit)

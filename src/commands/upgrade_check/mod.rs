@@ -5,7 +5,7 @@ pub mod args;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
-use crate::cli::render::fold::fold_host_names;
+use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::versions;
 use crate::facts::HostFlags;
 use crate::model::{HostView, RejectCount};
@@ -14,11 +14,13 @@ use args::UpgradeCheckArgs;
 /// Prints the versions, the newest first.
 pub fn run(args: &UpgradeCheckArgs, console: &Console) -> Result<Exit, Failure> {
     let query = HostQuery::with_defaults(&args.client, console)?;
-    let mut reply = query.fetch_and_print_warnings(console)?;
+    let mut reply = query.fetch_known_hosts(console)?;
     // Include hosts that are down: they will return with the same version.
-    let hosts: Vec<&HostView> = reply.table.hosts.iter().collect();
+    let (unknown_hosts, hosts): (Vec<&HostView>, Vec<_>) =
+        reply.table.hosts.iter().partition(|host| host.lacks_readings());
+    let domain = CommonDomain::of(&reply.table.hosts);
     let groups = versions::group_by_version(&hosts);
-    console.print(&if args.json { versions::format_json(&groups) } else { versions::format_table(&groups) })?;
+    console.print(&if args.json { versions::format_json(&groups) } else { versions::format_table(&groups, domain) })?;
 
     match reply.client.status() {
         Ok(status) => {
@@ -32,7 +34,11 @@ pub fn run(args: &UpgradeCheckArgs, console: &Console) -> Result<Exit, Failure> 
     let down_hosts: Vec<&str> =
         hosts.iter().filter(|host| !host.state.is_available()).map(|host| host.name.as_str()).collect();
     if !down_hosts.is_empty() {
-        console.info(format_args!("down, listed with their last known version: {}", fold_host_names(down_hosts)));
+        console.info(format_args!("down, listed with their last known version: {}", domain.fold(down_hosts)));
+    }
+    if !unknown_hosts.is_empty() {
+        let names = domain.fold(unknown_hosts.iter().map(|host| host.name.as_str()));
+        console.info(format_args!("down, with an unknown version: {names}"));
     }
 
     let outdated_count: usize = groups.iter().skip(1).map(|version| version.hosts.len()).sum();

@@ -5,15 +5,12 @@
 
 use std::time::Duration;
 
-use crate::facts::{Drain, HealthCheckLevel, HealthCheckResult, HostFacts};
+use crate::facts::{Drain, HEALTH_DRAIN_AUTHOR, HealthCheckLevel, HealthCheckResult, HostFacts};
 use crate::model::Timestamp;
 
 /// How long a failure is advertised before draining, so that every host knows which others are failing too.
 const DRAIN_DELAY_IN_INTERVALS: u32 = 2;
 const DRAIN_DELAY_MIN: Duration = Duration::from_secs(5);
-
-/// The value of `drained_by`.
-const HEALTH_DRAIN_AUTHOR: &str = "a check";
 
 /// When the failure and the resulting drain began.
 #[derive(Clone, Copy, Debug, Default)]

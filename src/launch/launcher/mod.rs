@@ -166,11 +166,9 @@ impl<'a> Launcher<'a> {
     ) -> Result<(Vec<&'t HostView>, usize), Failure> {
         Ok(match &self.options.selection {
             HostSelectionMode::Named(name) => {
-                (vec![last_host::find_host_if_up(name.as_str(), "the selected host", table)?], 1)
+                (vec![last_host::find_host_if_up(&self.query, name.as_str(), "the selected host", table)?], 1)
             }
-            HostSelectionMode::Last(kind) => {
-                (vec![last_host::find_last_host(&self.query.settings.environment, *kind, table)?], 1)
-            }
+            HostSelectionMode::Last(kind) => (vec![last_host::find_last_host(&self.query, *kind, table)?], 1),
             HostSelectionMode::Best | HostSelectionMode::Sticky => {
                 let limit = select_candidates(&self.query, table, ranking, self.options.max_candidates)?.len();
                 (ranking.best(usize::MAX), limit)

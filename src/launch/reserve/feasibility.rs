@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use super::{ReservationPurpose, ReservationRequester};
+use super::{ReservationPurpose, ReservationRequester, needs_cpus_or_memory};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
+use crate::cli::render::fold::CommonDomain;
 use crate::client::HostTable;
 use crate::facts::{Gpus, gpu_inventory};
 use crate::model::HostView;
@@ -31,7 +32,8 @@ impl ReservationRequester {
     /// Fails if too few known hosts could ever satisfy the request. Logins and listings are checked only if they want
     /// GPUs. A waiting request other than a job only gets one warning, unless the hosts' limits are the cause.
     ///
-    /// For a waiting request, the verdict is postponed while the daemon or a GPU sensor may still be starting.
+    /// For a waiting request, the hosts that are down count too, and the verdict is postponed while the daemon or a GPU
+    /// sensor may still be starting.
     pub(super) fn check_request_is_feasible(
         &mut self,
         query: &HostQuery,
@@ -61,13 +63,36 @@ impl ReservationRequester {
             return Ok(());
         }
 
+        let mut down_hosts_note = String::new();
+        if will_wait {
+            // A host without readings may have the limit that rules out a running one.
+            let needs_readings = self.needs_readings(query) || capable_host_count < matching_hosts.len();
+            let known_hosts = query.known_hosts(table).hosts;
+            let expired_hosts = known_hosts[table.hosts.len()..].iter();
+            let (undecided, mut capable): (Vec<_>, Vec<_>) =
+                expired_hosts.partition(|host| needs_readings && host.lacks_readings());
+            capable.retain(|host| self.could_run_job(query, table, host) && self.exceeded_limit(host).is_none());
+
+            let domain = CommonDomain::of(&known_hosts);
+            if capable_host_count + capable.len() >= self.host_count {
+                self.is_feasibility_known = true;
+                let names = domain.fold(capable.iter().map(|host| host.name.as_str()));
+                console.info(format_args!("this request needs a host that is down: {names}"));
+                return Ok(());
+            }
+            if !undecided.is_empty() {
+                let names = domain.fold(undecided.iter().map(|host| host.name.as_str()));
+                down_hosts_note = format!("\n    down, with unknown size and labels: {names}");
+            }
+        }
+
         if matching_hosts.len() >= self.host_count
             && let Some(limits) = self.describe_exceeded_limits(table, matching_hosts.into_iter())
         {
             let message_prefix = if capable_host_count == 0 { "no host accepts" } else { "too few hosts accept" };
             return Err(Failure::new(
                 Exit::NoEligibleHost,
-                format_args!("{message_prefix} this request: {limits}"),
+                format_args!("{message_prefix} this request: {limits}{down_hosts_note}"),
                 "ask for less",
             ));
         }
@@ -105,10 +130,16 @@ impl ReservationRequester {
             }
         };
 
+        let message = message + &down_hosts_note;
         if !will_wait || self.purpose == ReservationPurpose::Job {
             return Err(Failure::new(Exit::NoEligibleHost, message, hint));
         }
         console.warn(message);
         Ok(())
+    }
+
+    /// Whether the request asks for a size, a GPU or a label, so that a host's name is not enough to judge it.
+    fn needs_readings(&self, query: &HostQuery) -> bool {
+        self.gpus.is_some() || needs_cpus_or_memory(&self.job) || query.needs_host_properties()
     }
 }

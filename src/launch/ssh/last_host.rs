@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use super::recent_logins;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::HostQuery;
 use crate::cli::host_table::unknown_host_hint;
 use crate::cli::ignore_error;
+use crate::cli::render::units::format_age;
 use crate::client::HostTable;
 use crate::config::Environment;
 use crate::facts::drain_of;
@@ -67,32 +69,35 @@ pub(crate) fn is_repeated(environment: &Environment, host: &HostView) -> bool {
 
 /// Returns the last host if it is up, however busy it is.
 pub(crate) fn find_last_host<'a>(
-    environment: &Environment,
+    query: &HostQuery,
     kind: SessionKind,
     table: &'a HostTable,
 ) -> Result<&'a HostView, Failure> {
+    let environment = &query.settings.environment;
     if kind == SessionKind::Interactive
         && let Some(login) = recent_logins::load(environment).unwrap_or_default().first()
     {
-        return find_previous_host(login.host.as_str(), table);
+        return find_previous_host(query, login.host.as_str(), table);
     }
 
     let contents = state_file(environment).and_then(|file| fs::read_to_string(file).ok());
     let Some(name) = contents.map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()) else {
         return Err(Failure::new(Exit::Usage, "no previous host is recorded", "omit --back to use the best host"));
     };
-    find_previous_host(&name, table)
+    find_previous_host(query, &name, table)
 }
 
-fn find_previous_host<'a>(name: &str, table: &'a HostTable) -> Result<&'a HostView, Failure> {
-    if table.hosts.iter().all(|host| host.name.as_str() != name) {
+fn find_previous_host<'a>(query: &HostQuery, name: &str, table: &'a HostTable) -> Result<&'a HostView, Failure> {
+    let lacks_host = |table: &HostTable| table.hosts.iter().all(|host| host.name.as_str() != name);
+    if lacks_host(table) && lacks_host(&query.known_hosts(table)) {
         return Err(unavailable_host_error(name, "your previous host", "no longer known"));
     }
-    find_host_if_up(name, "your previous host", table)
+    find_host_if_up(query, name, "your previous host", table)
 }
 
 /// Returns the named host if it is up. The domain can be omitted if only one host has that name.
 pub(crate) fn find_host_if_up<'a>(
+    query: &HostQuery,
     name: &str,
     description: &str,
     table: &'a HostTable,
@@ -100,14 +105,22 @@ pub(crate) fn find_host_if_up<'a>(
     // A machine may run a collector beside its worker.
     let namesakes = find_hosts_by_name(&table.hosts, name);
     let Some(host) = namesakes.into_iter().min_by_key(|host| (!host.state.is_available(), host.collector)) else {
-        let hint = unknown_host_hint(name, table);
-        return Err(Failure::new(Exit::NoEligibleHost, format_args!("unknown host '{name}'"), hint));
+        return Err(absent_host_error(name, description, &query.known_hosts(table)));
     };
 
     if !host.state.is_available() {
         return Err(unavailable_host_error(name, description, host.state.as_str()));
     }
     Ok(host)
+}
+
+/// The error for a host that is not in the daemon's table.
+fn absent_host_error(name: &str, description: &str, known_hosts: &HostTable) -> Failure {
+    if let Some(host) = find_hosts_by_name(&known_hosts.hosts, name).first() {
+        let state = format!("down (last seen {} ago)", format_age(host.age_hundredths));
+        return unavailable_host_error(name, description, &state);
+    }
+    Failure::new(Exit::NoEligibleHost, format_args!("unknown host '{name}'"), unknown_host_hint(name, known_hosts))
 }
 
 fn unavailable_host_error(name: &str, description: &str, state: &str) -> Failure {

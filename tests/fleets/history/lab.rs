@@ -210,12 +210,13 @@ impl Lab {
         self.history(host).summarise(now, HistoryPeriod { since_seconds, until_seconds })
     }
 
-    /// The hosts that `host` reports as down. Like the commands, this asks the history about those that the table lacks.
+    /// The hosts for which `host` raises an alarm. Like the commands, this asks the history about those that the table lacks.
     pub fn down_hosts(&mut self, host: usize) -> Vec<usize> {
         let now = self.boot_clock(host, self.tick - 1);
         let table = self.table(host, self.tick - 1);
         let mut remembered = self.history(host).query(now, &HistoryQuery::Then(0)).hosts;
         remembered.retain(|row| matches!(&*row.state, "dead" | "suspected"));
+        remembered.retain(|row| row.recent.ended_seconds <= HistoryPeriod::DAY_SECONDS);
 
         let down = self.truth.hosts().filter(|peer| {
             let name = &self.rows[*peer].name;

@@ -154,6 +154,7 @@ const LAYERS: &[Layer] = &[
         &[
             "model",
             "facts",
+            "scheduler::placement",
             "os",
             "sensors",
             "dns",
@@ -165,6 +166,7 @@ const LAYERS: &[Layer] = &[
             "cli::render",
             "cli::console",
             "cli::daemon_commands",
+            "cli::down_hosts",
             "cli::hidden_network",
             "cli::demo",
             "cli::settings",

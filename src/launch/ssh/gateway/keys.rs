@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::GatewayOptions;
 use crate::cli::console::Console;
-use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::render::fold::{fold_host_names, fold_with_domains};
@@ -22,8 +21,7 @@ pub(crate) fn print_known_hosts_lines(
     console: &Console,
 ) -> Result<Exit, Failure> {
     let query = options.host_query(console)?;
-    let mut table = query.fetch_and_print_warnings(console).map_err(|failure| options.add_port_hint(failure))?.table;
-    down_hosts::append_expired_hosts(&query, &mut table);
+    let table = query.fetch_known_hosts(console).map_err(|failure| options.add_port_hint(failure))?.table;
     let hosts = selectable_hosts(options, &query, &table)?;
     let mut known_hosts = KnownHosts::default();
     let all_revoked_keys = collect_revoked_keys(&hosts, &mut known_hosts, console)?;

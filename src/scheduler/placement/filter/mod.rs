@@ -160,6 +160,14 @@ impl Filter {
         is_field_used
     }
 
+    /// Whether the expression asks for a size, a label or another lasting property of a host, apart from its name.
+    #[must_use]
+    pub fn needs_host_properties(&self) -> bool {
+        let mut is_needed = self.uses_field(memory_available::FIELD_NAME);
+        self.expression.visit_names(&mut |name| is_needed |= name.is_static_field() && !name.is_field("name"));
+        is_needed
+    }
+
     /// The first name that is neither a field nor a label of any of `hosts`, and its position.
     #[must_use]
     pub fn first_unknown_name(&self, hosts: &[HostView]) -> Option<(&str, usize)> {
