@@ -84,10 +84,10 @@ impl Session {
         }
 
         let (key_state, agreement_rate_limit) = match self.senders.pairwise_key_mut(session) {
-            Some(key_state) => (key_state, &mut self.key_agreement_rate_limits[0]),
+            Some(key_state) => (key_state, &mut self.member_agreement_rate_limit),
             None => (
                 self.peer_keys.touch(session).ok_or(RejectReason::DecryptionFailed)?,
-                &mut self.key_agreement_rate_limits[1],
+                &mut self.non_member_agreement_rate_limit,
             ),
         };
         let key = match key_state {

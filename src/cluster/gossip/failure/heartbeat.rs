@@ -63,6 +63,14 @@ const INDIRECT_PROBER_SILENCE_MAX: Duration = Duration::from_secs(20);
 /// An extended timeout is kept for this many intervals, and as many again per doubling.
 const BACKOFF_LIFETIME_IN_INTERVALS: u32 = 10;
 
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum NeighbourProbe {
+    NotNeighbour,
+    Probing,
+    /// Probing, and the neighbour's heartbeat is overdue here too.
+    Overdue,
+}
+
 /// Sends heartbeats to our watchers and probes the hosts that we watch.
 #[derive(Clone, Debug)]
 pub(crate) struct FailureDetector {
@@ -257,16 +265,17 @@ impl FailureDetector {
         self.watched.iter().any(|watched| watched.id == id)
     }
 
-    /// Probes a neighbour that another host reports silent. Returns whether its heartbeat is overdue here too, or
-    /// `None` if `id` is not a neighbour.
-    pub fn probe_suspected_neighbour(&mut self, cx: &GossipContext, id: NodeId) -> Option<bool> {
+    /// Probes a neighbour that another host reports silent.
+    pub fn probe_suspected_neighbour(&mut self, cx: &GossipContext, id: NodeId) -> NeighbourProbe {
         let probe = Probe::new(cx.now, &mut self.rng);
-        let watched = self.watched.iter_mut().find(|watched| watched.id == id && watched.is_neighbour)?;
+        let Some(watched) = self.watched.iter_mut().find(|watched| watched.id == id && watched.is_neighbour) else {
+            return NeighbourProbe::NotNeighbour;
+        };
         let interval = cx.roster.get(id).map_or(cx.settings.interval, Host::interval);
         let is_overdue = cx.now.since(watched.silent_since(cx)) > heartbeat_period(interval);
         watched.probe.get_or_insert(probe);
         self.deadline = Some(cx.now);
-        Some(is_overdue)
+        if is_overdue { NeighbourProbe::Overdue } else { NeighbourProbe::Probing }
     }
 
     /// Records a heartbeat, or a ping sent in place of one.

@@ -40,8 +40,7 @@ impl Node {
     ) -> MergeOutcome {
         let mut outcome = MergeOutcome::default();
         let mut missing_metadata: Vec<NodeId> = Vec::new();
-        // The sender's id, against which each record's origin is compared.
-        let origin = sender.member.or_else(|| find_session_owner(&records, sender.session));
+        let sender_id = sender.member.or_else(|| find_session_owner(&records, sender.session));
         let confirming_peer = self.confirming_peer_address(sender);
 
         // A live host can have an old metadata record, so its youngest record decides admission.
@@ -88,8 +87,10 @@ impl Node {
 
             let record_ref = RecordRef::from_record(&value);
             let is_from_origin = match &value {
-                Record::Suspicion(suspicion) => origin == Some(suspicion.by),
-                Record::Report(_) | Record::Card(_) | Record::Departure(_) | Record::Unknown(_) => origin == Some(id),
+                Record::Suspicion(suspicion) => sender_id == Some(suspicion.by),
+                Record::Report(_) | Record::Card(_) | Record::Departure(_) | Record::Unknown(_) => {
+                    sender_id == Some(id)
+                }
             };
             let has_metadata = self.roster.get(id).is_some_and(|host| host.metadata.is_some());
             let session = self.roster.session_of(id);
@@ -115,7 +116,7 @@ impl Node {
                 if !has_metadata && !self.make_room_for_host(now, metadata) {
                     self.components
                         .digest_sync
-                        .reject_host_until(id, now.after(self.context(now).expiry_thresholds_of(id).removal_age()));
+                        .reject_host_until(id, now.after(self.context(now).expiry_thresholds_of(id).dead_age()));
                     continue;
                 }
             }
@@ -143,7 +144,7 @@ impl Node {
                     id,
                     incarnation,
                     is_new_session,
-                    origin == Some(id),
+                    sender_id == Some(id),
                     confirming_peer,
                 );
             }
@@ -176,8 +177,8 @@ impl Node {
 
             // An accuser may retract its suspicion by broadcasting the suspect's report.
             let is_retraction = is_report
-                && origin.is_some()
-                && previous_accuser == origin
+                && sender_id.is_some()
+                && previous_accuser == sender_id
                 && self.roster.active_suspicion(id).is_none();
             if (is_from_origin || is_retraction) && !matches!(merge_result, MergeResult::Outdated(_)) {
                 outcome.records_to_relay.push(record_ref);
@@ -227,6 +228,13 @@ impl Node {
             components.record_verifier.verify_record(cx, source, created_at, record)
         });
 
+        if matches!(authenticity, Authenticity::FromNonNeighbour | Authenticity::Stale) {
+            let is_probing = self.probe_if_watched_neighbour(now, id);
+            if is_probing {
+                return false;
+            }
+        }
+
         match authenticity {
             Authenticity::Genuine { forger } => {
                 self.out.extend(forger.map(NodeOutput::ReportForgery));
@@ -239,7 +247,6 @@ impl Node {
                 }
                 true
             }
-            Authenticity::FromNonNeighbour | Authenticity::Stale if self.probe_if_watched_neighbour(now, id) => false,
             Authenticity::Stale => {
                 self.with_components(now, |components, cx, out| {
                     components.suspicions.send_report_to_watcher(cx, id, out)

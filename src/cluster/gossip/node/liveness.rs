@@ -7,6 +7,7 @@
 
 use super::Node;
 use crate::cluster::gossip::context::Effect;
+use crate::cluster::gossip::failure::heartbeat::NeighbourProbe;
 use crate::cluster::gossip::validate::signatures::{is_eligible_accuser, should_reissue_suspicion};
 use crate::model::{Age, Aged, Destination, Inquiry, Message, NodeId, Record, Timestamp};
 
@@ -49,9 +50,9 @@ impl Node {
         match self
             .with_components(now, |components, cx, _| components.failure_detector.probe_suspected_neighbour(cx, id))
         {
-            Some(true) => self.raise_suspicion(now, id),
-            Some(false) => {}
-            None => return false,
+            NeighbourProbe::Overdue => self.raise_suspicion(now, id),
+            NeighbourProbe::Probing => {}
+            NeighbourProbe::NotNeighbour => return false,
         }
         true
     }

@@ -31,14 +31,14 @@ impl Node {
             components.host_verifier.try_consume_confirmation_quota(cx, confirming_peer)
         });
         if is_within_quota && self.roster.add_peer_confirmation(id, confirming_peer) {
-            self.mark_verified(id);
+            self.handle_verified(id);
         }
     }
 
     /// Marks `id` as verified by a handshake.
     pub(super) fn verify_by_handshake(&mut self, id: NodeId) {
         if self.roster.mark_verified(id) {
-            self.mark_verified(id);
+            self.handle_verified(id);
         }
     }
 
@@ -46,7 +46,7 @@ impl Node {
     ///
     /// Merging registers a session only if the metadata's version is new. A daemon that restarts within a second
     /// publishes the same version with another session, which is therefore registered here.
-    fn mark_verified(&mut self, id: NodeId) {
+    fn handle_verified(&mut self, id: NodeId) {
         self.register_member_session(id);
         self.components.host_verifier.remove_host(id);
         self.live_set.invalidate();

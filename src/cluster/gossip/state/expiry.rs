@@ -16,18 +16,18 @@ impl ExpiryThresholds {
     }
 
     /// Late up to this age, dead above it.
-    pub fn removal_age(self) -> Duration {
+    pub fn dead_age(self) -> Duration {
         (self.interval * 6).max(Duration::from_secs(3))
     }
 
-    /// Maximum record age for adding a host. It is half the removal age, so that a sync cannot revive a host that peers
+    /// Maximum record age for adding a host. It is half the dead age, so that a sync cannot revive a host that peers
     /// are about to drop.
     pub fn max_admission_age(self) -> Duration {
-        self.removal_age() / 2
+        self.dead_age() / 2
     }
 
     /// How long departed and dead hosts are kept in order to reject old copies of their records.
     pub fn tombstone_lifetime(self) -> Duration {
-        self.removal_age() * 10
+        self.dead_age() * 10
     }
 }

@@ -210,7 +210,7 @@ impl Host {
         }
 
         let age = self.newest_record_at().map_or(Duration::MAX, |created_at| now.since(created_at));
-        if age > expiry.removal_age() {
+        if age > expiry.dead_age() {
             HostState::Dead
         } else if self.suspicion_grace_end().is_some_and(|end| end <= now) {
             HostState::Suspect
@@ -225,10 +225,10 @@ impl Host {
     /// age, since a greater one must be false.
     pub fn expires_at(&self, expiry: ExpiryThresholds) -> Timestamp {
         let departed_at = self.departure.as_ref().map(|stored| stored.created_at);
-        let received_at = self.report_received_at.map(|received_at| received_at.before(expiry.removal_age()));
+        let received_at = self.report_received_at.map(|received_at| received_at.before(expiry.dead_age()));
         let newest_record_at =
             self.newest_record_at().max(departed_at).max(received_at).unwrap_or(Timestamp::from_micros(i64::MIN));
-        newest_record_at.after(if self.metadata.is_some() { expiry.tombstone_lifetime() } else { expiry.removal_age() })
+        newest_record_at.after(if self.metadata.is_some() { expiry.tombstone_lifetime() } else { expiry.dead_age() })
     }
 
     fn update_metadata_cache(&mut self) {

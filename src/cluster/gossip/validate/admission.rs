@@ -32,7 +32,7 @@ pub(crate) fn check_admission(
     let host = cx.roster.get(record.id());
     let expiry = cx.expiry_thresholds_of(record.id());
     let is_live = host.is_some_and(|host| {
-        host.newest_record_at().is_some_and(|created_at| cx.now.since(created_at) <= expiry.removal_age())
+        host.newest_record_at().is_some_and(|created_at| cx.now.since(created_at) <= expiry.dead_age())
     });
     let time_since_alive = cx.now.since(last_alive_time);
     if record.version().incarnation > cx.clock.max_incarnation(cx.now) {
@@ -42,7 +42,7 @@ pub(crate) fn check_admission(
     let is_admitted = match record {
         Record::Card(metadata) => {
             if !has_usable_addresses(cx, metadata, sender) || !is_endpoint_allowed(cx, metadata) {
-                return AdmissionDecision::RejectedUntil(cx.now.after(expiry.removal_age()));
+                return AdmissionDecision::RejectedUntil(cx.now.after(expiry.dead_age()));
             }
 
             // The host's interval may be longer than the known ones.
@@ -57,7 +57,7 @@ pub(crate) fn check_admission(
         }
         // Departures and suspicions of unknown hosts could be used to fill the table.
         Record::Departure(_) => host.is_some() && time_since_alive <= expiry.tombstone_lifetime(),
-        Record::Suspicion(_) => host.is_some() && time_since_alive <= expiry.removal_age(),
+        Record::Suspicion(_) => host.is_some() && time_since_alive <= expiry.dead_age(),
     };
     if is_admitted { AdmissionDecision::Granted } else { AdmissionDecision::Denied }
 }
