@@ -223,13 +223,13 @@ impl Recorder {
     pub fn due_writes(&mut self) -> Vec<FileWrite> {
         let step = self.history.step;
         let Some(written_end) = self.written_end else {
-            return if step >= self.next_event_write_step { self.snapshot(Some(false)) } else { Vec::new() };
+            return if step >= self.next_event_write_step { self.snapshot(Some(Stop::Unclean)) } else { Vec::new() };
         };
         // An event dated before `written_end` needs a snapshot, because the journal cannot add to a period that it has
         // covered.
         if step >= self.next_snapshot_step || self.history.oldest_unsaved_event.is_some_and(|event| event < written_end)
         {
-            return self.snapshot(Some(false));
+            return self.snapshot(Some(Stop::Unclean));
         }
 
         let is_complete = (step + 1) / STEPS_PER_CELL > written_end / STEPS_PER_CELL;
@@ -244,7 +244,7 @@ impl Recorder {
             self.next_event_write_step = step + EVENT_WRITE_STEPS;
         }
         let entry = self.history.encode_journal_entry(written_end..step + 1, 0, is_complete);
-        vec![FileWrite::Append(self.record(entry, Some(false)).encode())]
+        vec![FileWrite::Append(self.record(entry, Some(Stop::Unclean)).encode())]
     }
 
     /// After a failure the file may end with a part of a record, so a snapshot replaces it five minutes later.
@@ -262,34 +262,34 @@ impl Recorder {
         let mut writes = Vec::new();
         if let Some(written_end) = self.written_end {
             let entry = self.history.encode_journal_entry(written_end..self.history.sampled_end, 0, true);
-            writes.push(FileWrite::Append(self.record(entry, Some(true)).encode()));
+            writes.push(FileWrite::Append(self.record(entry, Some(Stop::Clean)).encode()));
         }
         // A daemon that took no sample passes on how its predecessor stopped.
-        let inherited = self.history.absence.map(|(_, stop)| stop != Stop::Unclean);
-        writes.extend(self.snapshot(if self.history.is_sampling { Some(true) } else { inherited }));
+        let inherited = self.history.absence.map(|(_, stop)| stop);
+        writes.extend(self.snapshot(if self.history.is_sampling { Some(Stop::Clean) } else { inherited }));
         writes
     }
 
-    /// Replaces the current file, after making the pending copies. `is_final` is `Some(true)` at a clean shutdown, and
-    /// `Some(false)` if the next daemon should take the end of the file for a crash. `None` records neither.
-    fn snapshot(&mut self, is_final: Option<bool>) -> Vec<FileWrite> {
+    /// Replaces the current file, after making the pending copies. `assumed_stop` is how the next daemon should
+    /// interpret the end of the file, so a running daemon passes `Unclean`. A suspend is stored as clean.
+    fn snapshot(&mut self, assumed_stop: Option<Stop>) -> Vec<FileWrite> {
         self.next_snapshot_step = self.history.step + SNAPSHOT_STEPS;
         self.written_end = Some(self.history.sampled_end);
         self.history.oldest_unsaved_event = None;
 
-        let record = Record { machine_id: self.machine_id.clone(), ..self.record(self.history.save(), is_final) };
+        let record = Record { machine_id: self.machine_id.clone(), ..self.record(self.history.save(), assumed_stop) };
         let files = self.copies.iter().cloned().chain([(FileRole::Current, record.encode())]);
         files.map(|(role, bytes)| FileWrite::Replace(role, bytes)).collect()
     }
 
-    fn record(&self, past: Vec<u8>, is_final: Option<bool>) -> Record {
+    fn record(&self, past: Vec<u8>, assumed_stop: Option<Stop>) -> Record {
         let step_time = self.history.time_of_step(self.history.step);
         let elapsed_seconds = (step_time.as_micros() - self.started_at.as_micros()) / 1_000_000;
         let date = |start: u64| start.saturating_add_signed(elapsed_seconds);
         Record {
             wall_seconds: date(self.start_wall_seconds),
             wall_seconds_before_jump: self.start_wall_seconds_before_jump.map(date),
-            is_final,
+            is_final: assumed_stop.map(|stop| stop != Stop::Unclean),
             oom_kills: self.oom_kills.clone(),
             past,
             ..Record::default()

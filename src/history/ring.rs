@@ -2,7 +2,7 @@
 //!
 //! One holds a sample for each *step* (5 s) of the last ten minutes. The other holds a mean and a maximum for
 //! each *cell* (five minutes), also called an aggregate. The *open* cell is the unfinished one, which is computed from
-//! the samples. A parameter named `aggregates` is the number of cells in the ring.
+//! the samples.
 
 use std::collections::BTreeMap;
 
@@ -86,23 +86,24 @@ impl HostRingBuffers {
 
     /// Clears the samples of `steps`, which lie within one cell. If they begin that cell, the finished one is
     /// aggregated first.
-    pub fn start_steps(&mut self, steps: &Steps, aggregates: usize) {
+    pub fn start_steps(&mut self, steps: &Steps, aggregate_count: usize) {
         let step = steps.start;
         let has_enough_history_to_aggregate = self.has_enough_history_to_aggregate();
         for (metric, column) in Metric::ALL.into_iter().zip(&mut self.columns) {
             let Some(column) = column else { continue };
-            if step.is_multiple_of(STEPS_PER_CELL) && aggregates > 0 {
+            if step.is_multiple_of(STEPS_PER_CELL) && aggregate_count > 0 {
                 let needs_aggregate_buffer = column.aggregates.is_empty() && has_enough_history_to_aggregate;
                 if needs_aggregate_buffer {
-                    column.aggregates = vec![(MISSING_SAMPLE, MISSING_SAMPLE); aggregates].into();
+                    column.aggregates = vec![(MISSING_SAMPLE, MISSING_SAMPLE); aggregate_count].into();
                 }
 
                 // For a new host, aggregate all recent samples.
-                let cell_count = if needs_aggregate_buffer { RECENT_SAMPLE_COUNT as u64 / STEPS_PER_CELL } else { 1 };
-                for cells_back in 1..=cell_count {
+                let cells_to_fill =
+                    if needs_aggregate_buffer { RECENT_SAMPLE_COUNT as u64 / STEPS_PER_CELL } else { 1 };
+                for cells_back in 1..=cells_to_fill {
                     let Some(cell) = (step / STEPS_PER_CELL).checked_sub(cells_back) else { break };
                     let new_aggregate = column.mean_and_max(metric, cell * STEPS_PER_CELL, (cell + 1) * STEPS_PER_CELL);
-                    if let Some(stored) = column.aggregates.get_mut(ring_index(cell, aggregates)) {
+                    if let Some(stored) = column.aggregates.get_mut(ring_index(cell, aggregate_count)) {
                         *stored = (new_aggregate.0, new_aggregate.1.max(std::mem::take(&mut column.added_peak)));
                     }
                 }
@@ -121,13 +122,13 @@ impl HostRingBuffers {
     }
 
     /// The column of a metric at `step`. If its cells must be allocated, only the last finished cell is filled.
-    pub fn column_with_cells(&mut self, metric: Metric, step: u64, aggregates: usize) -> &mut MetricRingBuffer {
+    pub fn column_with_cells(&mut self, metric: Metric, step: u64, aggregate_count: usize) -> &mut MetricRingBuffer {
         let column = self.columns[metric as usize].get_or_insert_with(Box::default);
         if column.aggregates.is_empty() {
-            column.aggregates = vec![(MISSING_SAMPLE, MISSING_SAMPLE); aggregates].into();
+            column.aggregates = vec![(MISSING_SAMPLE, MISSING_SAMPLE); aggregate_count].into();
             let current_aggregate_start = step / STEPS_PER_CELL * STEPS_PER_CELL;
             if let Some(previous_cell_start) = current_aggregate_start.checked_sub(STEPS_PER_CELL) {
-                column.aggregates[ring_index(previous_cell_start / STEPS_PER_CELL, aggregates)] =
+                column.aggregates[ring_index(previous_cell_start / STEPS_PER_CELL, aggregate_count)] =
                     column.mean_and_max(metric, previous_cell_start, current_aggregate_start);
             }
         }
@@ -135,11 +136,11 @@ impl HostRingBuffers {
     }
 
     /// The last ten minutes and the last day up to `step`. A cell is dated by its start.
-    pub fn to_spans(&self, step: u64, aggregates: usize, ended_seconds: u64) -> (HistorySpan, HistorySpan) {
+    pub fn to_spans(&self, step: u64, aggregate_count: usize, ended_seconds: u64) -> (HistorySpan, HistorySpan) {
         let first = self.first_step.max((step + 1).saturating_sub(RECENT_SAMPLE_COUNT as u64));
         let current_aggregate_index = step / STEPS_PER_CELL;
-        let first_aggregate_index =
-            (self.first_step / STEPS_PER_CELL).max((current_aggregate_index + 1).saturating_sub(aggregates as u64));
+        let first_aggregate_index = (self.first_step / STEPS_PER_CELL)
+            .max((current_aggregate_index + 1).saturating_sub(aggregate_count as u64));
 
         let step_seconds = STEP_DURATION.as_secs() as u32;
         let recent = self.build_history_span(step_seconds, ended_seconds, |metric, column| {
@@ -149,7 +150,7 @@ impl HostRingBuffers {
 
         let cell_age_seconds = ended_seconds + step % STEPS_PER_CELL * STEP_DURATION.as_secs();
         let day = self.build_history_span(step_seconds * STEPS_PER_CELL as u32, cell_age_seconds, |metric, column| {
-            let cell = |cell: u64| column.decode_aggregate(metric, cell, step, aggregates);
+            let cell = |cell: u64| column.decode_aggregate(metric, cell, step, aggregate_count);
             let (mean, max) = (first_aggregate_index..=current_aggregate_index).map(cell).unzip();
             metric.series(mean, max)
         });
@@ -168,13 +169,13 @@ impl HostRingBuffers {
     }
 
     /// The values at `step`. `latest_step` is the step of the newest sample.
-    pub fn values_at_step(&self, step: u64, latest_step: u64, aggregates: usize) -> Vec<MetricSeries> {
+    pub fn values_at_step(&self, step: u64, latest_step: u64, aggregate_count: usize) -> Vec<MetricSeries> {
         let is_recent = latest_step.saturating_sub(step) < RECENT_SAMPLE_COUNT as u64;
         let series = |metric: Metric, column: &MetricRingBuffer| {
             let (mean, max) = if is_recent {
                 (metric.decode_rounded(column.recent[ring_index(step, RECENT_SAMPLE_COUNT)]), None)
             } else {
-                column.decode_aggregate(metric, step / STEPS_PER_CELL, latest_step, aggregates)
+                column.decode_aggregate(metric, step / STEPS_PER_CELL, latest_step, aggregate_count)
             };
             metric.series(vec![mean], max.into_iter().map(Some).collect())
         };
@@ -198,7 +199,7 @@ impl MetricRingBuffer {
     }
 
     /// The encoded mean and maximum of `steps`, or of their whole cell if the samples are gone.
-    pub fn read(&self, metric: Metric, steps: &Steps, latest_step: u64, aggregates: usize) -> (u8, u8) {
+    pub fn read(&self, metric: Metric, steps: &Steps, latest_step: u64, aggregate_count: usize) -> (u8, u8) {
         let cell = steps.start / STEPS_PER_CELL;
         let is_whole = length(steps) == STEPS_PER_CELL.min(latest_step + 1 - cell * STEPS_PER_CELL);
         if !is_whole && latest_step - steps.start < RECENT_SAMPLE_COUNT as u64 {
@@ -207,7 +208,7 @@ impl MetricRingBuffer {
                 return samples;
             }
         }
-        self.aggregate(metric, cell, latest_step, aggregates)
+        self.aggregate(metric, cell, latest_step, aggregate_count)
     }
 
     /// Adds a reading for `steps` that comes from a peer or a file. It is merged with the `known_steps` that their cell
@@ -228,16 +229,22 @@ impl MetricRingBuffer {
         self.aggregates[index] = known.map_or(reading, |known| known.merge(reading)).encode(metric);
     }
 
-    fn decode_aggregate(&self, metric: Metric, cell: u64, step: u64, aggregates: usize) -> (Option<u16>, Option<u16>) {
-        let (mean, max) = self.aggregate(metric, cell, step, aggregates);
+    fn decode_aggregate(
+        &self,
+        metric: Metric,
+        cell: u64,
+        step: u64,
+        aggregate_count: usize,
+    ) -> (Option<u16>, Option<u16>) {
+        let (mean, max) = self.aggregate(metric, cell, step, aggregate_count);
         (metric.decode_rounded(mean), metric.decode_rounded(max))
     }
 
     /// The encoded mean and maximum of a cell. The cell may still be open at `step`, the latest step.
-    pub fn aggregate(&self, metric: Metric, cell: u64, step: u64, aggregates: usize) -> (u8, u8) {
+    pub fn aggregate(&self, metric: Metric, cell: u64, step: u64, aggregate_count: usize) -> (u8, u8) {
         let from = cell * STEPS_PER_CELL;
         let to = ((cell + 1) * STEPS_PER_CELL).min(step + 1);
-        let stored = self.aggregates.get(ring_index(cell, aggregates.max(1))).copied();
+        let stored = self.aggregates.get(ring_index(cell, aggregate_count.max(1))).copied();
         let is_finished = (cell + 1) * STEPS_PER_CELL <= step;
 
         if is_finished && let Some(stored) = stored {
