@@ -29,7 +29,7 @@ use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::model::{HostView, NodeId, Timestamp};
 use crate::os::{clock, threads};
 use crate::scheduler::dispatch::start_policy::{NextStep, StartFailure, StartMode, StartPolicy};
-use crate::scheduler::dispatch::waves::{FAILED_ROUNDS_MAX, STABLE_WORKER_RUNTIME_MIN, Waves};
+use crate::scheduler::dispatch::waves::{FAILED_WAVES_MAX, STABLE_WORKER_RUNTIME_MIN, Waves};
 
 /// A host that withdrew its worker is left alone for this long, while gossip catches up.
 const HOST_DELAY_AFTER_WITHDRAWAL: Duration = Duration::from_secs(10);
@@ -40,7 +40,7 @@ struct Worker {
     host: HostView,
     job: JobHandle,
     /// The round of `Waves` in which it started. Workers of one round that fail together count once.
-    retry_round: u64,
+    wave: u64,
     /// When its command started.
     joined_at: Option<Timestamp>,
     withdrawal_reason: Option<WorkerStopReason>,
@@ -173,7 +173,7 @@ impl<'a> Pool<'a> {
             id,
             host,
             job: job.handle(),
-            retry_round: self.waves.retry_round(),
+            wave: self.waves.current(),
             joined_at: None,
             withdrawal_reason: None,
         };
@@ -276,7 +276,7 @@ impl<'a> Pool<'a> {
                 }
             }
             Some(NextStep::CheckOtherHosts(_)) | None if !is_host_fault || self.used_hosts.is_empty() => {
-                self.record_command_failure_or_stop(worker.retry_round, status, stderr_lines)
+                self.record_command_failure_or_stop(worker.wave, status, stderr_lines)
             }
             Some(NextStep::CheckOtherHosts(_)) | None => {}
         }
@@ -294,12 +294,12 @@ impl<'a> Pool<'a> {
 
     fn record_command_failure_or_stop(
         &mut self,
-        retry_round: u64,
+        wave: u64,
         JobStatus { code, failure }: JobStatus,
         stderr_lines: &[String],
     ) {
-        let oldest_round = self.workers.values().map(|worker| worker.retry_round).min();
-        if !self.waves.record_command_failure(clock::now(), retry_round, oldest_round) {
+        let oldest_wave = self.workers.values().map(|worker| worker.wave).min();
+        if !self.waves.record_command_failure(clock::now(), wave, oldest_wave) {
             return;
         }
 
@@ -313,7 +313,7 @@ impl<'a> Pool<'a> {
             )
         });
         let stderr_lines: String = stderr_lines.iter().map(|line| format!("\n    {line}")).collect();
-        failure.message = format!("giving up after {FAILED_ROUNDS_MAX} attempts: {}{stderr_lines}", failure.message);
+        failure.message = format!("giving up after {FAILED_WAVES_MAX} attempts: {}{stderr_lines}", failure.message);
         self.shut_down(JobStatus { code: code.max(1), failure: Some(failure) });
     }
 

@@ -26,6 +26,17 @@ pub(super) struct LaunchCandidate {
     pub last_launch_time: Option<Timestamp>,
 }
 
+/// Compared field by field. The lowest gets a process first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct LaunchOrder {
+    needs_free_process: bool,
+    is_outside_oldest: bool,
+    has_process: bool,
+    last_launch_time: Option<Timestamp>,
+    position: usize,
+    id: JobId,
+}
+
 /// Returns the jobs that should have a process. `candidates` are in the order of submission.
 pub(super) fn choose(candidates: &[LaunchCandidate], now: Timestamp) -> Vec<JobId> {
     // The first job of each shape comes before the second of any.
@@ -44,11 +55,18 @@ pub(super) fn choose(candidates: &[LaunchCandidate], now: Timestamp) -> Vec<JobI
             let is_among_oldest = position < LAUNCH_PROCESSES_MAX / 2;
             let is_within_time_slice = job.last_launch_time.is_some_and(|start| now.since(start) < TIME_SLICE);
             let keeps_process = job.has_process && (is_among_oldest || is_within_time_slice);
-            (!keeps_process, !is_among_oldest, job.has_process, job.last_launch_time, position, job.id)
+            LaunchOrder {
+                needs_free_process: !keeps_process,
+                is_outside_oldest: !is_among_oldest,
+                has_process: job.has_process,
+                last_launch_time: job.last_launch_time,
+                position,
+                id: job.id,
+            }
         })
         .collect();
     sort_keys.sort_unstable();
-    sort_keys.into_iter().take(LAUNCH_PROCESSES_MAX).map(|(.., id)| id).collect()
+    sort_keys.into_iter().take(LAUNCH_PROCESSES_MAX).map(|key| key.id).collect()
 }
 
 #[cfg(test)]

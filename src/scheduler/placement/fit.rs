@@ -179,8 +179,10 @@ pub fn fit_slots<'a>(
     let may_split_hosts = slots == SlotsPerHost::PerCore;
     match request {
         SlotRequest::Hosts(count) => choose_hosts(&rooms, count, slots),
-        SlotRequest::Cpus(total) => choose_slots(&rooms, total, may_split_hosts, false),
-        SlotRequest::CpusExactly(total) => choose_slots(&rooms, total, may_split_hosts, true),
+        SlotRequest::Cpus(total) | SlotRequest::CpusExactly(total) => {
+            let is_exact = matches!(request, SlotRequest::CpusExactly(_));
+            choose_slots(&rooms, total, may_split_hosts, is_exact)
+        }
     }
 }
 

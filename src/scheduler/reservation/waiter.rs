@@ -241,7 +241,13 @@ impl Waiter {
         }
 
         if self.needs_set_aside && self.host_count > 1 {
-            self.ready_legacy_host_count = hosts.iter().filter(|host| !self.set_aside.record_grant(**host)).count();
+            self.ready_legacy_host_count = 0;
+            for host in &hosts {
+                let answers_with_details = self.set_aside.record_grant(*host);
+                if !answers_with_details {
+                    self.ready_legacy_host_count += 1;
+                }
+            }
             self.set_aside.choose(self.last_claim_at, self.host_count, self.attempt_by_host.len());
             self.got_too_few_grants |= !self.is_probing;
             self.is_probing = self.set_aside.has_answers();

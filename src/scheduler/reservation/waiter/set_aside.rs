@@ -41,6 +41,16 @@ impl CandidateHost {
     }
 }
 
+/// Compared field by field. The lowest is chosen first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct ChoiceOrder {
+    is_unready: bool,
+    is_new_choice: bool,
+    expiry_count: u32,
+    shortfall: u16,
+    host: NodeId,
+}
+
 impl SetAsideHostSelector {
     pub fn record_answer(&mut self, now: Timestamp, host: NodeId, details: AnswerDetails) {
         let candidate = self.hosts.entry(host).or_default();
@@ -57,12 +67,12 @@ impl SetAsideHostSelector {
 
         candidate.details = details;
         // An unwilling host stops being chosen. That counts as an expiry, unless a limit or condition bars the request.
-        if details.shortfall.is_none()
-            && std::mem::take(&mut candidate.is_chosen)
-            && !matches!(reason, WaitReason::UserLimit | WaitReason::NoEligibleHost)
-        {
-            candidate.expiry_count += 1;
-            self.expired_host = Some(host);
+        if details.shortfall.is_none() && candidate.is_chosen {
+            candidate.is_chosen = false;
+            if !matches!(reason, WaitReason::UserLimit | WaitReason::NoEligibleHost) {
+                candidate.expiry_count += 1;
+                self.expired_host = Some(host);
+            }
         }
     }
 
@@ -90,7 +100,14 @@ impl SetAsideHostSelector {
             let has_recent_answer = candidate.has_answered_this_round
                 || was_chosen && now.since(candidate.last_answer_at) <= SET_ASIDE_INACTIVITY_TIMEOUT;
             if has_recent_answer && let Some(shortfall) = candidate.details.shortfall {
-                candidates.push(((shortfall > 0, !was_chosen, candidate.expiry_count, shortfall, *host), candidate));
+                let key = ChoiceOrder {
+                    is_unready: shortfall > 0,
+                    is_new_choice: !was_chosen,
+                    expiry_count: candidate.expiry_count,
+                    shortfall,
+                    host: *host,
+                };
+                candidates.push((key, candidate));
             }
         }
 
