@@ -149,8 +149,8 @@ pub fn set(path: &Path, text: &str, name: &SettingName, values: &[String]) -> Re
 
     // Prefer any error to "expected a sequence". For a list setting, only the candidate that is a list shows what is
     // wrong with the value.
-    let error = errors.into_iter().min_by_key(|error| error.message.contains("expected a sequence"));
-    Err(error.expect("there is at least one candidate value"))
+    let index = errors.iter().position(|error| !error.message.contains("expected a sequence")).unwrap_or(0);
+    Err(errors.into_iter().nth(index).expect("there is at least one candidate value"))
 }
 
 /// Returns `text` without setting `name`.

@@ -117,20 +117,24 @@ impl Consumers {
     /// Removes the names of users and programs from the consumers of `host`.
     pub fn anonymize(host: &mut HostView) {
         if let Some(consumers) = Self::from_host(host) {
-            consumers.with_shared_names(false, false).add_to_host(host);
+            consumers.without_user_names().without_program_names().add_to_host(host);
         }
     }
 
-    /// Removes the names that are not shared.
+    /// Removes the names of users.
     #[must_use]
-    pub fn with_shared_names(mut self, shares_users: bool, shares_programs: bool) -> Self {
+    pub fn without_user_names(mut self) -> Self {
         for consumer in &mut self.list {
-            if !shares_users {
-                consumer.user = None;
-            }
-            if !shares_programs {
-                consumer.program = None;
-            }
+            consumer.user = None;
+        }
+        self
+    }
+
+    /// Removes the names of programs.
+    #[must_use]
+    pub fn without_program_names(mut self) -> Self {
+        for consumer in &mut self.list {
+            consumer.program = None;
         }
         self
     }

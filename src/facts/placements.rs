@@ -50,16 +50,14 @@ impl PlacedJobs {
         let (entries, _) = facts.report_facts.get(FACT_NUMBER).unwrap_or_default().as_chunks::<ENTRY_LEN>();
 
         let mut remaining_job_quota = PLACED_JOBS_MAX;
-        let read = |[a, b, c, d, e, f, jobs, age_seconds]: &[u8; ENTRY_LEN]| {
-            let accepted_jobs = u32::from(*jobs).min(remaining_job_quota);
+        let mut placements = Vec::new();
+        for &[a, b, c, d, e, f, jobs, age_seconds] in entries.iter().take(PLACEMENT_TARGETS_MAX) {
+            let accepted_jobs = u32::from(jobs).min(remaining_job_quota);
             remaining_job_quota -= accepted_jobs;
-            Self {
-                target: NodeId::from_bytes([*a, *b, *c, *d, *e, *f]),
-                jobs: accepted_jobs as u8,
-                age_seconds: *age_seconds,
-            }
-        };
-        entries.iter().take(PLACEMENT_TARGETS_MAX).map(read).collect()
+            let target = NodeId::from_bytes([a, b, c, d, e, f]);
+            placements.push(Self { target, jobs: accepted_jobs as u8, age_seconds });
+        }
+        placements
     }
 }
 

@@ -107,7 +107,11 @@ impl fmt::Display for Problem {
 fn sort_and_deduplicate(problems: &mut Vec<Problem>) {
     problems.sort_by(|a, b| b.severity.cmp(&a.severity).then(sort_name(a).cmp(sort_name(b))));
     let mut names = BTreeSet::new();
-    problems.retain(|problem| names.insert(problem.name.clone()));
+    for problem in std::mem::take(problems) {
+        if names.insert(problem.name.clone()) {
+            problems.push(problem);
+        }
+    }
 }
 
 /// The name to sort by. All `disk.NAME` problems compare as equal, and so stay in their host's order, which has quotas

@@ -189,11 +189,11 @@ impl UserPresence {
     }
 
     /// Applies the console `policy`, and removes what is private: all user presence unless `share_presence` is set, and
-    /// the names unless `share_names` is set too.
+    /// the names unless `share_users` is set too.
     pub fn apply_privacy_settings(
         facts: &mut HostFacts,
         share_presence: bool,
-        share_names: bool,
+        share_users: bool,
         policy: ConsolePolicy,
     ) {
         let byte = presence_byte(facts);
@@ -209,7 +209,7 @@ impl UserPresence {
             facts.report_facts.remove(SHARED_ACCOUNT_FACT_NUMBER);
             HostFlags::clear_reports_users_flag(facts);
         }
-        if !(share_presence && share_names) {
+        if !(share_presence && share_users) {
             facts.metadata_facts.remove(USER_NAMES_FACT_NUMBER);
         }
     }
@@ -219,13 +219,13 @@ impl UserPresence {
 mod tests {
     use super::*;
 
-    fn published_facts(share_presence: bool, share_names: bool, policy: ConsolePolicy) -> HostFacts {
+    fn published_facts(share_presence: bool, share_users: bool, policy: ConsolePolicy) -> HostFacts {
         let mut facts = HostFacts::default();
         let presence = UserPresence { users: 2, console: true, should_avoid_host: true };
         presence.add_shared_account_to_facts(&mut facts, 5);
         presence.add_to_facts(&mut facts, &["ada".to_owned(), "b\u{1b}b".to_owned()]);
         HostFlags { reports_users: true, ..HostFlags::default() }.add_to_facts(&mut facts);
-        UserPresence::apply_privacy_settings(&mut facts, share_presence, share_names, policy);
+        UserPresence::apply_privacy_settings(&mut facts, share_presence, share_users, policy);
         facts
     }
 

@@ -352,7 +352,7 @@ impl Membership {
     /// Records a sample from the GPU sensor. Unlike [`Membership::publish_metrics`], it must not be given a cached one.
     pub fn handle_gpu_sample(&mut self, now: Timestamp, sample: &HostFacts) {
         self.update_reservations(now, |endpoint| {
-            endpoint.ledger.record_gpu_sample(now, Gpus::all_and_free_gpu_masks(sample))
+            endpoint.ledger.record_gpu_sample(now, (Gpus::all_gpu_mask(sample), Gpus::free_gpu_mask(sample)))
         });
     }
 

@@ -184,7 +184,14 @@ impl ConsumerTracker {
         if !sharing.publishes_user_count {
             return None;
         }
-        Some(self.published.clone()?.with_shared_names(sharing.publishes_user_names, sharing.publishes_program_names))
+        let mut consumers = self.published.clone()?;
+        if !sharing.publishes_user_names {
+            consumers = consumers.without_user_names();
+        }
+        if !sharing.publishes_program_names {
+            consumers = consumers.without_program_names();
+        }
+        Some(consumers)
     }
 }
 

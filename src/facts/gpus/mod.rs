@@ -71,7 +71,7 @@ pub(super) const USAGE_FACT: Fact = Fact::optional(
         .default_column_if_reported(),
     ],
     |bytes| usage::Usage::read(bytes).is_some(),
-    |published, current| Gpus::all_and_free_gpu_masks(published).1 != Gpus::all_and_free_gpu_masks(current).1,
+    |published, current| Gpus::free_gpu_mask(published) != Gpus::free_gpu_mask(current),
 );
 
 pub(super) const SHORT_MODEL_NAMES_FACT: Fact =
@@ -269,12 +269,18 @@ impl Gpus {
         }
     }
 
-    /// The masks of all slots and of the free slots in `facts`.
+    /// The mask of all slots in `facts`.
     #[must_use]
-    pub fn all_and_free_gpu_masks(facts: &HostFacts) -> (u32, u32) {
+    pub fn all_gpu_mask(facts: &HostFacts) -> u32 {
+        (1 << models::slot_count(&facts.metadata_facts).unwrap_or(0)) - 1
+    }
+
+    /// The mask of the free slots in `facts`.
+    #[must_use]
+    pub fn free_gpu_mask(facts: &HostFacts) -> u32 {
         let slots = models::slot_count(&facts.metadata_facts).unwrap_or(0);
         let usage = usage::Usage::from_report(&facts.report_facts);
-        ((1 << slots) - 1, (0..slots).filter(|slot| usage.is_reservable(*slot)).map(|slot| 1_u32 << slot).sum())
+        (0..slots).filter(|slot| usage.is_reservable(*slot)).map(|slot| 1_u32 << slot).sum()
     }
 
     /// The number of requests queued at `host`, or `None` if it does not report one.

@@ -132,13 +132,12 @@ impl GpuRequest {
             masks.iter().any(|mask| self.has_enough_gpus(*mask))
         };
 
-        if has_enough_usable_gpus(false) {
-            Some(true)
-        } else if has_enough_usable_gpus(true) {
-            None
-        } else {
-            Some(false)
+        let has_certainly_enough = has_enough_usable_gpus(false);
+        if has_certainly_enough {
+            return Some(true);
         }
+        let has_possibly_enough = has_enough_usable_gpus(true);
+        if has_possibly_enough { None } else { Some(false) }
     }
 
     /// The same request, but matching busy and reserved GPUs too.

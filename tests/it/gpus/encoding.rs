@@ -74,7 +74,7 @@ fn identical_gpus_encode_as_compactly_as_one() {
 fn reserved_and_failed_gpus_are_not_free() {
     let a40 = || idle_gpu("A40", 46_068);
     let sensed = gpu_facts(vec![a40().into_unusable(GpuUnusableReason::Failed), a40(), a40()]);
-    assert_eq!(Gpus::all_and_free_gpu_masks(&sensed), (0b111, 0b110));
+    assert_eq!((Gpus::all_gpu_mask(&sensed), Gpus::free_gpu_mask(&sensed)), (0b111, 0b110));
     let published = with_reservation(sensed.clone(), 0b010);
     assert!(published.to_sample(&sensed).is_urgent && sensed.to_sample(&published).is_urgent);
     let host = peer_view("node1", &published);
