@@ -78,9 +78,9 @@ impl LocalDisks {
         if let Some(mounts) = self.mountinfo.fold_if_changed(cx, add_mount) {
             // Only directories are selected, because containers also mount single files.
             let mut paths = select(&mounts, &self.watched_dirs, Path::is_dir);
-            self.watched_mount_points = select_all(&mounts, Path::is_dir);
             let unwatched: BTreeSet<_> = paths.iter().collect();
-            self.watched_mount_points.retain(|path| !unwatched.contains(path));
+            let all_mount_points = select_all(&mounts, Path::is_dir);
+            self.watched_mount_points = all_mount_points.into_iter().filter(|path| !unwatched.contains(path)).collect();
 
             paths.extend_from_slice(&self.watched_mount_points);
             paths.sort_by_key(|path| path.components().count());

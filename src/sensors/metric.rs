@@ -64,7 +64,7 @@ pub enum MetricValue {
     /// The current mounts.
     Mounts(MountTable),
     /// The load and the number of runnable tasks, both in hundredths.
-    Load(Option<u32>, Option<u32>),
+    Load { average: Option<u32>, runnable: Option<u32> },
     /// Memory before cgroup limits are applied.
     Memory(Memory),
     /// The number of online, allowed CPUs.
@@ -76,7 +76,7 @@ pub enum MetricValue {
     /// The limits, and the container if it has any of its own.
     Limits(CgroupLimits, Option<Arc<Container>>),
     /// The pressure and the `some` value for I/O, if the kernel reports them.
-    Pressure(Option<(Pressure, Option<u8>)>),
+    Pressure { pressure: Option<Pressure>, io_waiting_percent: Option<u8> },
     /// The current counters.
     Activity(Counters),
     /// `None` if the host does not record logins.

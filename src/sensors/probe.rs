@@ -163,11 +163,11 @@ impl MetricProbe {
             MetricReader::Load(file) => {
                 let text = file.read_text(cx).unwrap_or_default();
                 let runnable = run_queue::parse_runnable_task_count(&text).map(|tasks| tasks.saturating_mul(100));
-                MetricValue::Load(procfs::parse_load1(&text), runnable)
+                MetricValue::Load { average: procfs::parse_load1(&text), runnable }
             }
             MetricReader::ContainerLoad(load) => {
-                let (average, recent) = load.read(cx).unzip();
-                MetricValue::Load(average, recent)
+                let (average, runnable) = load.read(cx).unzip();
+                MetricValue::Load { average, runnable }
             }
             MetricReader::LocalDisks(disks) => {
                 let (usage, fullest_percent) = disks.read(cx);
@@ -182,7 +182,10 @@ impl MetricProbe {
                 MetricValue::Uptime(file.read_text(cx).and_then(|text| procfs::parse_uptime(&text)))
             }
             MetricReader::Limits(cgroups) => MetricValue::Limits(cgroups.read(machine, cx), cgroups.container()),
-            MetricReader::Pressure(files) => MetricValue::Pressure(files.read(cx)),
+            MetricReader::Pressure(files) => {
+                let (pressure, io_waiting_percent) = files.read(cx).unzip();
+                MetricValue::Pressure { pressure, io_waiting_percent: io_waiting_percent.flatten() }
+            }
             MetricReader::Activity(files) => MetricValue::Activity(files.read(cx)),
             MetricReader::Users(sessions) => MetricValue::Users(sessions.read(machine)),
             MetricReader::DrainFile => MetricValue::DrainFile(DrainFile::find(machine)),

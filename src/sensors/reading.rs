@@ -64,7 +64,7 @@ pub struct Symptoms {
     /// The number of busy CPUs.
     pub busy_cpu_hundredths: Option<u32>,
     /// Whether throttling has recently slowed the CPU down.
-    pub is_throttled: bool,
+    pub is_slowed: bool,
     /// When an out-of-memory kill was last noticed.
     pub last_oom_kill_at: Option<Timestamp>,
     /// The kernel's count of out-of-memory kills.
@@ -101,7 +101,7 @@ impl Readings {
             pressure: self.pressure.unwrap_or_default(),
             activity: self.activity.rates,
             busy_cpu_hundredths: self.activity.busy_cpu_hundredths,
-            is_throttled: self.throttle_tracker.is_slowed(now),
+            is_slowed: self.throttle_tracker.is_slowed(now),
             last_oom_kill_at: self.activity.last_oom_kill_at,
             oom_kills: self.activity.oom_kills(),
             disks: self.free_space.clone(),
@@ -113,9 +113,9 @@ impl Readings {
     pub fn update(&mut self, now: Timestamp, value: MetricValue) {
         match value {
             MetricValue::Mounts(mounts) => self.mounts = mounts.with_container(self.mounts.container.take()),
-            MetricValue::Load(load, running) => {
-                self.load = load;
-                if let Some(tasks) = running {
+            MetricValue::Load { average, runnable } => {
+                self.load = average;
+                if let Some(tasks) = runnable {
                     self.run_queue.push(now, tasks);
                 }
             }
@@ -133,9 +133,9 @@ impl Readings {
                     self.activity.clear_counters();
                 }
             }
-            MetricValue::Pressure(reading) => {
-                self.pressure = reading.map(|(pressure, _)| pressure);
-                self.io_waiting_percent = reading.and_then(|(_, percent)| percent);
+            MetricValue::Pressure { pressure, io_waiting_percent } => {
+                self.pressure = pressure;
+                self.io_waiting_percent = io_waiting_percent;
             }
             MetricValue::Activity(counters) => self.activity.record(now, counters),
             MetricValue::Users(users) => self.users = users,

@@ -114,7 +114,7 @@ fn memory_and_cores_are_unknown_until_limits_are_read() {
     let now = Timestamp::from_micros(1);
     let memory = Memory { total_kib: Some(1 << 20), available_kib: Some(1 << 20), swap_used_kib: None };
     let values = [
-        MetricValue::Load(Some(7), None),
+        MetricValue::Load { average: Some(7), runnable: None },
         MetricValue::Cores(Some(64)),
         MetricValue::Uptime(Some(Duration::from_secs(9))),
         MetricValue::Memory(memory),

@@ -115,12 +115,7 @@ impl Warnings {
         let gpu_heat = Level::of(Gpus::highest_temperature(facts).unwrap_or(0), GPU_CELSIUS)
             .max(Level::bad_if(Gpus::is_any_overheating(facts)));
         // A single throttling event sets the flag for five minutes.
-        self.observe(
-            "heat.cpu",
-            Level::bad_if(symptoms.is_throttled),
-            2 * OVERLOAD_DELAY,
-            "the CPU is being throttled",
-        );
+        self.observe("heat.cpu", Level::bad_if(symptoms.is_slowed), 2 * OVERLOAD_DELAY, "the CPU is being throttled");
         self.observe("heat.gpu", gpu_heat, SHORTAGE_DELAY, "a GPU is too hot");
         self.observe(
             "facts",
@@ -437,7 +432,7 @@ mod tests {
         };
         let symptoms = Symptoms {
             pressure: Pressure { cpu: 0, memory: 30, io: 60 },
-            is_throttled: true,
+            is_slowed: true,
             last_oom_kill_at: Some(Timestamp::default()),
             disks: [("/".into(), disk(96, 1)), ("data".into(), disk(1, 100)), ("home".into(), disk(94, 94))].into(),
             local_disks: vec![LocalDisk {

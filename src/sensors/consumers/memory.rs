@@ -15,13 +15,13 @@ use crate::os::sysconf;
 /// KiB by process id.
 type Sizes = BTreeMap<u32, u64>;
 
-/// A user id and a command name.
-type Owner<'a> = (u32, &'a str);
+/// A borrowed `ProgramKey`: a user id and a command name.
+type ProgramRef<'a> = (u32, &'a str);
 
 /// Processes that may share pages.
 #[derive(Debug, Default)]
 struct Group<'a> {
-    owner: Owner<'a>,
+    program: ProgramRef<'a>,
     /// How much each member may share with the others.
     parts: Sizes,
     /// By how much the sum of the parts is assumed to overstate the memory.
@@ -90,20 +90,28 @@ fn divide(scan: &Scan, resident: fn(&Process) -> u64, mut groups: Vec<Group<'_>>
 
 /// Reduces the overlap of the groups that must hold copies. `possible` gives the most that a group can have copied.
 ///
-/// Each owner is charged for the memory that would stay unexplained even if all others had copied their most. If 1,800
-/// MiB are unexplained and the others can have copied 1,000, this owner has copied at least 800 MiB.
+/// Each program is charged for the memory that would stay unexplained even if all others had copied their most. If
+/// 1,800 MiB are unexplained and the others can have copied 1,000, this program has copied at least 800 MiB.
 fn find_copies(groups: &mut [Group<'_>], true_overlap: u64, possible: fn(&Group<'_>) -> u64) {
     let unexplained = groups.iter().map(|group| group.overlap).sum::<u64>().saturating_sub(true_overlap);
-    let mut possible_by_owner = BTreeMap::<Owner<'_>, u64>::new();
+    let mut possible_by_program = BTreeMap::<ProgramRef<'_>, u64>::new();
     for group in groups.iter() {
-        *possible_by_owner.entry(group.owner).or_default() += possible(group);
+        *possible_by_program.entry(group.program).or_default() += possible(group);
     }
 
-    let possible_in_all: u64 = possible_by_owner.values().sum();
+    let possible_in_all: u64 = possible_by_program.values().sum();
     for group in groups {
-        let own = possible_by_owner[&group.owner];
+        let own = possible_by_program[&group.program];
         group.overlap -= scale_down(possible(group), unexplained.saturating_sub(possible_in_all - own), own);
     }
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ForkGroupKey {
+    parent_start_ticks: Option<u64>,
+    parent_pid: u32,
+    uid: u32,
+    code_kib: u64,
 }
 
 /// Each parent with the children that it has forked, oldest parent first. Only they can share anonymous pages.
@@ -112,13 +120,18 @@ fn fork_groups(scan: &Scan) -> Vec<Group<'_>> {
     let mut groups = BTreeMap::<_, Group<'_>>::new();
     for (pid, child) in scan.processes.iter().filter(|(_, process)| process.is_fork) {
         let parent = fork_parent(scan, child);
-        let key = (parent.map(|parent| parent.start_ticks), child.parent, child.uid, child.memory.code_kib);
+        let key = ForkGroupKey {
+            parent_start_ticks: parent.map(|parent| parent.start_ticks),
+            parent_pid: child.parent,
+            uid: child.uid,
+            code_kib: child.memory.code_kib,
+        };
         let group = groups.entry(key).or_default();
 
         // A child has inherited at most its parent's peak size. The parent's current size is no bound, because it may
         // have freed the pages since.
         let inherited = child.memory.anonymous_kib.min(parent.map_or(u64::MAX, |parent| parent.memory.peak_kib));
-        group.owner = (child.uid, &child.name);
+        group.program = (child.uid, &child.name);
         group.parts.insert(*pid, inherited);
         group.faulted += inherited.min(child.page_faults.saturating_mul(page_kib));
         if let Some(parent) = parent {
@@ -131,13 +144,13 @@ fn fork_groups(scan: &Scan) -> Vec<Group<'_>> {
 
 /// The processes of each program, together with their forks.
 fn shared_memory_groups(scan: &Scan) -> Vec<Group<'_>> {
-    let mut groups = BTreeMap::<Owner<'_>, Group<'_>>::new();
+    let mut groups = BTreeMap::<ProgramRef<'_>, Group<'_>>::new();
     for (pid, process) in scan.processes.iter().filter(|(_, process)| process.memory.shared_kib > 0) {
         let lineage = std::iter::successors(Some(process), |process| fork_parent(scan, process));
         let founder = lineage.take(ANCESTORS_MAX).last().unwrap_or(process);
-        let owner = (founder.uid, founder.name.as_str());
+        let program = (founder.uid, founder.name.as_str());
 
-        let group = groups.entry(owner).or_insert_with(|| Group { owner, ..Group::default() });
+        let group = groups.entry(program).or_insert_with(|| Group { program, ..Group::default() });
         group.parts.insert(*pid, process.memory.shared_kib);
     }
     groups.into_values().collect()

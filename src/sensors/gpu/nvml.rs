@@ -139,14 +139,14 @@ impl NvmlReader<'_> {
         let mut gpus = Vec::new();
         for index in 0..instance_count {
             match device.mig_device_by_index(index) {
-                Ok(instance) => gpus.push(self.device(&instance, true)?),
+                Ok(instance) => gpus.push(self.read_gpu(&instance, is_mig)?),
                 Err(error) if is_card_failure(&error) => return Err(error),
                 // Instance indices are sparse.
                 Err(_) => {}
             }
         }
         if !is_mig {
-            gpus.push(self.device(device, false)?);
+            gpus.push(self.read_gpu(device, is_mig)?);
         } else if gpus.is_empty() {
             let memory_total_bytes = device.memory_info().ok().map(|memory| memory.total);
             let gpu = Gpu { model: nvidia::model_name(&device.name()?), memory_total_bytes, ..Gpu::default() };
@@ -163,7 +163,7 @@ impl NvmlReader<'_> {
     }
 
     /// Reads a whole card or one MIG instance.
-    fn device(&self, device: &Device<'_>, mig: bool) -> Result<Gpu, NvmlError> {
+    fn read_gpu(&self, device: &Device<'_>, mig: bool) -> Result<Gpu, NvmlError> {
         let mut gpu = Gpu { model: nvidia::model_name(&device.name()?), mig, ..Gpu::default() };
         let used_bytes = match device.memory_info() {
             Ok(memory) => {
