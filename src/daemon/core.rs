@@ -278,7 +278,7 @@ impl CoreThread {
             self.consumers.measure_if_due(clock::now(), &sample, busy_cpu_hundredths, sharing);
         }
 
-        let mut sample = self.apply_configured_overrides(sample);
+        let mut sample = self.complete_sample(sample);
         if let Some(consumers) = self.consumers.to_publish(sharing) {
             consumers.add_to_facts(&mut sample, self.address_tracker.metadata_bytes_available());
         }
@@ -487,11 +487,11 @@ impl CoreThread {
         housekeeping.had_no_peers = has_no_peers;
     }
 
-    /// Applies configured overrides to a sample and adds external facts, drains and placements.
-    fn apply_configured_overrides(&mut self, mut sample: HostFacts) -> HostFacts {
+    /// Applies the settings for users, cores and memory.
+    fn apply_configured_overrides(&self, sample: &mut HostFacts) {
         let DaemonSettings { cores, memory_override_mib: memory, user_sharing: user_settings, .. } = &self.settings;
         UserPresence::apply_privacy_settings(
-            &mut sample,
+            sample,
             user_settings.publishes_user_count,
             user_settings.publishes_user_names,
             user_settings.console,
@@ -502,7 +502,13 @@ impl CoreThread {
             sample.memory_total_mib = Some(*total);
             sample.load.memory_available_mib = sample.load.memory_available_mib.map(|available| available.min(*total));
         }
+    }
 
+    /// Adds external facts, drains and placements to a sample, and updates the warnings and health checks from it.
+    fn complete_sample(&mut self, mut sample: HostFacts) -> HostFacts {
+        self.apply_configured_overrides(&mut sample);
+
+        let user_settings = self.settings.user_sharing;
         self.external_facts.add_to_facts(clock::now(), &mut sample);
         facts::Gpus::redact_user_data(
             &mut sample,

@@ -27,6 +27,7 @@ use crate::model::Timestamp;
 use crate::model::gpu_id::GpuId;
 use crate::os::clock;
 use crate::os::gpu_lock::{GpuLock, GpuLockKind, GpuLockProber, GpuLockState};
+use crate::scheduler::reservation::ledger::GrantedGpuMasks;
 
 /// Least time between probes while no request waits. These probes cause no wake-up of their own.
 const IDLE_PROBE_INTERVAL: Duration = Duration::from_millis(500);
@@ -39,7 +40,7 @@ const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long a network may take to grant a GPU that was released to it. This covers a driver's delay in showing it as idle.
 /// Without a limit, two networks could deadlock, each with a part of the GPUs that it needs.
-const QUEUE_LOCK_TIMEOUT: Duration = Duration::from_secs(3);
+const NEXT_LOCK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Least time between two reports that locks cause. Each report goes to all hosts.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -60,11 +61,11 @@ pub(super) struct GpuLocks {
     ids: Vec<GpuId>,
     granted_gpu_locks: BTreeMap<GpuId, GpuLock>,
     /// This daemon's `Next` locks, each with the time at which it is given up.
-    queue_position_locks: BTreeMap<GpuId, (GpuLock, Timestamp)>,
+    next_locks: BTreeMap<GpuId, (GpuLock, Timestamp)>,
     /// The locks that keep this network from a GPU, by slot.
     other_network_locks: BTreeMap<u8, OtherNetworkLock>,
     /// The ledger's granted and held GPUs at the last probe.
-    ledger_state: (u32, u32),
+    ledger_state: GrantedGpuMasks,
     probed_at: Timestamp,
     prober: GpuLockProber,
     names: UserNameCache,
@@ -88,7 +89,7 @@ impl GpuLocks {
     pub fn update(&mut self, transport: &mut Transport, shares_user_names: bool) {
         if self.ids.is_empty()
             && self.granted_gpu_locks.is_empty()
-            && self.queue_position_locks.is_empty()
+            && self.next_locks.is_empty()
             && self.other_network_locks.is_empty()
         {
             return;
@@ -140,17 +141,16 @@ impl GpuLocks {
     pub fn deadline(&self, transport: &Transport) -> Option<Timestamp> {
         let ledger = &transport.membership.reservations().ledger;
         let has_waiting_requests =
-            !self.queue_position_locks.is_empty() || !self.other_network_locks.is_empty() && ledger.wanted_gpus() != 0;
+            !self.next_locks.is_empty() || !self.other_network_locks.is_empty() && ledger.wanted_gpus() != 0;
         has_waiting_requests.then(|| self.probed_at.after(RELEASE_POLL_INTERVAL))
     }
 
     /// Updates this daemon's locks and finds those of other networks. After an error, the GPUs of other networks stay
     /// as they were last seen.
     fn lock_and_probe(&mut self, now: Timestamp, wanted_gpu_mask: u32) -> io::Result<()> {
-        let (granted, _) = self.ledger_state;
+        let granted = self.ledger_state.granted;
         self.granted_gpu_locks.retain(|id, _| granted & id.mask() != 0 && self.ids.contains(id));
-        self.queue_position_locks
-            .retain(|id, (_, expires_at)| wanted_gpu_mask & !granted & id.mask() != 0 && now < *expires_at);
+        self.next_locks.retain(|id, (_, expires_at)| wanted_gpu_mask & !granted & id.mask() != 0 && now < *expires_at);
 
         let mut conflicting_locks = BTreeMap::new();
         for id in self.ids.clone() {
@@ -164,12 +164,12 @@ impl GpuLocks {
             // If requests here wait for this GPU, take or renew the `Next` lock, unless another network is already
             // next.
             if kind != GpuLockKind::Next && wanted_gpu_mask & id.mask() != 0 {
-                let lock = match self.queue_position_locks.remove(&id) {
+                let lock = match self.next_locks.remove(&id) {
                     Some((lock, _)) => Some(lock),
                     None => GpuLock::take(id, GpuLockKind::Next)?,
                 };
                 if let Some(lock) = lock {
-                    self.queue_position_locks.insert(id, (lock, now.after(QUEUE_LOCK_TIMEOUT)));
+                    self.next_locks.insert(id, (lock, now.after(NEXT_LOCK_TIMEOUT)));
                 }
             }
 
@@ -189,7 +189,7 @@ impl GpuLocks {
     /// Takes the `Grant` lock if the GPU is granted here. Returns the kind of lock by which another network keeps this
     /// one from the GPU, with the user if it is a `Job` lock. A GPU that a job of this network holds has no conflict.
     fn lock_or_find_conflict(&mut self, id: GpuId) -> io::Result<Option<(GpuLockKind, Option<u32>)>> {
-        let (granted, held) = self.ledger_state;
+        let GrantedGpuMasks { granted, held } = self.ledger_state;
         let is_granted = granted & id.mask() != 0;
         let is_held = held & id.mask() != 0;
         if !is_held && let GpuLockState::Taken(uid) = self.prober.probe(id, GpuLockKind::Job)? {
@@ -206,7 +206,7 @@ impl GpuLocks {
             (!is_held && !self.granted_gpu_locks.contains_key(&id)).then_some(GpuLockKind::Grant)
         } else if is_taken(GpuLockKind::Grant)? {
             Some(GpuLockKind::Grant)
-        } else if !self.queue_position_locks.contains_key(&id) && is_taken(GpuLockKind::Next)? {
+        } else if !self.next_locks.contains_key(&id) && is_taken(GpuLockKind::Next)? {
             Some(GpuLockKind::Next)
         } else {
             None

@@ -56,7 +56,7 @@ pub(super) fn create_service_and_handle(
     let service = ReservationService {
         events: WakingSender { sender, waker: Arc::clone(&waker) },
         names: UserNameCache::default(),
-        last_reported_state: Default::default(),
+        state_at_last_tick: ReportedState::default(),
         next_idle_tick: clock::now(),
         next_queue_tick: clock::now(),
         next_report_time: clock::now(),
@@ -96,14 +96,20 @@ impl ReservationServiceHandle {
     }
 }
 
+/// A change of this state causes a report to the other hosts.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct ReportedState {
+    reserved_gpus: u32,
+    gpus_with_user_name: u32,
+    queue: QueueState,
+}
+
 /// The core thread's end.
 #[derive(Debug)]
 pub(super) struct ReservationService {
     events: WakingSender<SubscriptionTopic>,
     names: UserNameCache,
-    /// The mask of reserved GPUs, the mask of those whose user has a name, and the waiting requests and reserved
-    /// amounts, all as of the last tick. A change causes a report to the other hosts.
-    last_reported_state: ((u32, u32), QueueState),
+    state_at_last_tick: ReportedState,
     next_idle_tick: Timestamp,
     next_queue_tick: Timestamp,
     next_report_time: Timestamp,
@@ -207,7 +213,7 @@ impl ReservationService {
     /// Runs timers, sends messages and events, and reports changed reservations to other hosts.
     pub fn run(&mut self, transport: &mut Transport) {
         let now = clock::now();
-        let is_idle = self.deadline(transport).is_none() && self.last_reported_state == Default::default();
+        let is_idle = self.deadline(transport).is_none() && self.state_at_last_tick == ReportedState::default();
         let is_tick_due = !is_idle || self.next_idle_tick <= now;
         if is_tick_due {
             self.next_idle_tick = now.after(IDLE_TICK_INTERVAL);
@@ -231,14 +237,15 @@ impl ReservationService {
             return;
         }
 
-        let state = transport.membership.reservations().ledger.reservations().fold(
-            (0, 0),
-            |(all_devices, named_devices), (devices, _, user)| {
-                (all_devices | devices, if user.is_some() { named_devices | devices } else { named_devices })
-            },
-        );
-        let state = (state, transport.membership.queue_state());
-        self.is_report_due |= std::mem::replace(&mut self.last_reported_state, state) != state;
+        let mut state = ReportedState { queue: transport.membership.queue_state(), ..ReportedState::default() };
+        for (devices, _, user) in transport.membership.reservations().ledger.reservations() {
+            state.reserved_gpus |= devices;
+            if user.is_some() {
+                state.gpus_with_user_name |= devices;
+            }
+        }
+        self.is_report_due |= state != self.state_at_last_tick;
+        self.state_at_last_tick = state;
 
         if self.is_report_due && self.next_report_time <= now {
             self.is_report_due = false;

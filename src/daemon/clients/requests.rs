@@ -341,10 +341,9 @@ impl RequestHandler {
             return Reply::Refused("no candidates".to_owned());
         };
 
-        // Record the placement under another process number, the bitwise complement. A process may report placements
-        // only once per second, and the client needs that report if it ends up using another host.
-        let client = ClientProcess { process: !client.process, ..client };
-        match self.record_job_placements(now, client, &[Placement { id, count: 1 }]) {
+        // Record the placement under an alias. A process may report placements only once per second, and the client
+        // needs that report if it ends up using another host.
+        match self.record_job_placements(now, client.alias(), &[Placement { id, count: 1 }]) {
             Reply::Placed => Reply::PlacedOn(id),
             refusal => refusal,
         }

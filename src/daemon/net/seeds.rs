@@ -113,14 +113,15 @@ pub(crate) fn resolver_loop(
     let mut had_unresolved_names = false;
     let mut last_sent_seeds = None;
 
-    // Sends the addresses to the core thread if they have changed or `force` is set. Returns false if that thread has
-    // ended.
-    let mut publish_seeds = |seed_entries: &[ResolvedSeedEntry], force: bool| {
+    // Sends the addresses to the core thread if they differ from `last_sent`. Returns false if that thread has ended.
+    let publish_seeds = |seed_entries: &[ResolvedSeedEntry], last_sent: &mut Option<_>| {
         let seeds = local.remote_seeds(seed_entries);
         on_seeds_resolved(seed_entries.to_vec());
-        let should_send = force || last_sent_seeds.as_ref() != Some(&seeds);
-        last_sent_seeds = Some(seeds.clone());
-        !should_send || commands.send(CoreCommand::Seeds(seeds)).is_ok()
+        if last_sent.as_ref() == Some(&seeds) {
+            return true;
+        }
+        *last_sent = Some(seeds.clone());
+        commands.send(CoreCommand::Seeds(seeds)).is_ok()
     };
     let unresolved_entry =
         |host: &HostAddress| local.resolved_entry(host, ip_literal_seeds(std::slice::from_ref(host)).addresses);
@@ -131,7 +132,8 @@ pub(crate) fn resolver_loop(
         // Deliver literal addresses before any lookup.
         if std::mem::take(&mut is_new_seed_list) {
             seed_entries = seed_hosts.iter().map(unresolved_entry).collect();
-            if !publish_seeds(&seed_entries, true) {
+            last_sent_seeds = None;
+            if !publish_seeds(&seed_entries, &mut last_sent_seeds) {
                 return;
             }
         }
@@ -144,7 +146,7 @@ pub(crate) fn resolver_loop(
                     seed_entries[*index] = local.resolved_entry(&seed_hosts[*index], addresses.clone());
                 }
             }
-            is_core_thread_running &= publish_seeds(&seed_entries, false);
+            is_core_thread_running &= publish_seeds(&seed_entries, &mut last_sent_seeds);
         });
 
         let needs_discovery = is_discovery_enabled && seed_hosts.is_empty();
@@ -154,7 +156,7 @@ pub(crate) fn resolver_loop(
                 && let Some(host) = discovery::discovery_seed_host(local.port)
             {
                 seed_entries = vec![local.resolved_entry(&host, discovered_peers)];
-                is_core_thread_running &= publish_seeds(&seed_entries, false);
+                is_core_thread_running &= publish_seeds(&seed_entries, &mut last_sent_seeds);
             }
         }
         if !is_core_thread_running {

@@ -44,14 +44,20 @@ const FILE_CACHING_RLIMIT_MIN: u64 = 256;
 #[derive(Debug)]
 pub(super) struct Sensors {
     shared: Arc<SharedSamplerContext>,
-    /// The deadline of the requested sample, and whether a replacement thread was started for it.
-    pending_sample: Option<(Timestamp, bool)>,
+    pending_sample: Option<PendingSample>,
     /// The sample taken at startup.
     initial_sample: Option<HostFacts>,
     /// All periods count from this time, so that metrics fall due together.
     started_at: Timestamp,
     /// When the previous sample was requested.
     previous_request_time: Timestamp,
+}
+
+/// A sample that was requested and not yet taken.
+#[derive(Clone, Copy, Debug)]
+struct PendingSample {
+    deadline: Timestamp,
+    has_replacement_thread: bool,
 }
 
 /// What the threads share.
@@ -112,6 +118,11 @@ impl SamplingState {
                 slot.state = MetricReadState::Requested;
             }
         }
+    }
+
+    /// Requests only the metrics that were read under an earlier mount table.
+    fn request_metrics_with_outdated_mounts(&mut self) {
+        self.request_due_metrics(|_| false);
     }
 
     /// Requests a new read of the mount table. The table must be current before any path is opened, because a FUSE file
@@ -219,14 +230,15 @@ impl Sensors {
         });
 
         if state.read_nonblocking_probes(&self.shared, now) && state.all_reads_done_or_stalled(now) {
-            self.pending_sample = Some((now, false));
+            self.pending_sample = Some(PendingSample { deadline: now, has_replacement_thread: false });
             return;
         }
 
         state.request_mount_table_read();
         state.is_core_awaiting_sample = true;
         drop(state);
-        self.pending_sample = Some((now.after(STALL_THRESHOLD), false));
+        self.pending_sample =
+            Some(PendingSample { deadline: now.after(STALL_THRESHOLD), has_replacement_thread: false });
         self.shared.work_available.notify_one();
     }
 
@@ -247,12 +259,12 @@ impl Sensors {
 
     /// Time until the deadline of the requested sample.
     pub fn next_timeout(&self, now: Timestamp) -> Option<Duration> {
-        self.pending_sample.map(|(deadline, _)| deadline.since(now))
+        self.pending_sample.map(|pending| pending.deadline.since(now))
     }
 
     /// Returns the requested sample once it is complete. Stalled metrics are unknown.
     pub fn take_sample(&mut self, now: Timestamp) -> Option<HostFacts> {
-        let (deadline, has_replacement_thread) = self.pending_sample?;
+        let PendingSample { deadline, has_replacement_thread } = self.pending_sample?;
         let mut state = self.shared.lock_state();
         if !state.all_reads_done_or_stalled(now) && deadline > now {
             return None;
@@ -261,7 +273,8 @@ impl Sensors {
         // The deadline has passed with metrics unread, so the sampler is probably stuck. Start a replacement thread and
         // extend the deadline, once per sample.
         if !state.all_reads_done_or_stalled(now) && !has_replacement_thread {
-            self.pending_sample = Some((now.after(REPLACEMENT_SAMPLER_TIMEOUT), true));
+            self.pending_sample =
+                Some(PendingSample { deadline: now.after(REPLACEMENT_SAMPLER_TIMEOUT), has_replacement_thread: true });
             state.request_mount_table_read();
             // At most one thread per stalled metric, plus one for the rest.
             if state.sampler_thread_count <= self.shared.metrics.len() && spawn_sampler_thread(&self.shared).is_ok() {
@@ -318,9 +331,8 @@ fn sampler_loop(shared: &SharedSamplerContext) {
         state = shared.lock_state();
         state.metric_readings.update(now, value);
         state.slots[index] = MetricSlot { state: MetricReadState::Idle, probe: Some(probe) };
-        // If the mount table has changed, request the metrics that were read under the old one.
         if !has_stalled && *state.metric_readings.mounts() != mounts {
-            state.request_due_metrics(|_| false);
+            state.request_metrics_with_outdated_mounts();
         }
 
         if state.all_reads_done_or_stalled(now) && std::mem::take(&mut state.is_core_awaiting_sample) {

@@ -82,6 +82,12 @@ impl ClientProcess {
     /// Marks a number that stands for a Unix connection. Process ids and the numbers of TCP clients are lower.
     const UNIX_CONNECTION: u64 = 1 << 33;
 
+    /// The same user under another process number, the bitwise complement.
+    #[must_use]
+    pub fn alias(self) -> Self {
+        Self { process: !self.process, ..self }
+    }
+
     /// A client on a Unix socket whose process the kernel does not report. `connection` distinguishes it from others.
     #[must_use]
     pub fn without_pid(user: UserId, connection: u64) -> Self {

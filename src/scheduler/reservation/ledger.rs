@@ -34,7 +34,7 @@ use queue::Queue;
 use request::Demand;
 use set_aside::{SetAsideRequest, SetAsideTimeLimiter};
 use usage::UsageAccounts;
-pub use views::RunningJob;
+pub use views::{GrantedGpuMasks, RunningJob};
 
 use crate::model::Timestamp;
 use crate::model::reservation::RequestId;

@@ -390,7 +390,7 @@ impl Lab {
 
     fn skip_if_quiet(&mut self) {
         let has_unclaimed_grant = |host: &Host| {
-            host.daemon.as_ref().is_none_or(|daemon| daemon.ledger.granted_gpus().0 != host.occupied_gpus)
+            host.daemon.as_ref().is_none_or(|daemon| daemon.ledger.granted_gpus().granted != host.occupied_gpus)
         };
         let may_have_lost_grant =
             self.scenario.loss_percent > 0 && (0..self.scenario.gpu_hosts).any(|host| self.has_free_gpu(host));

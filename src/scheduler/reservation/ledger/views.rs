@@ -9,6 +9,15 @@ use super::request::{ALL_GPUS_MASK, Demand, User};
 use crate::model::Timestamp;
 use crate::model::job::{HeldJob, Resources};
 
+/// The GPUs that a ledger has granted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct GrantedGpuMasks {
+    /// All of them.
+    pub granted: u32,
+    /// Those that have a holder.
+    pub held: u32,
+}
+
 /// A reservation that has a holder.
 #[derive(Clone, Copy, Debug)]
 pub struct RunningJob<'a> {
@@ -62,12 +71,17 @@ impl ReservationLedger {
         })
     }
 
-    /// The mask of all granted GPUs, and that of the GPUs that have a holder.
+    /// The GPUs of all grants.
     #[must_use]
-    pub fn granted_gpus(&self) -> (u32, u32) {
-        self.grants.iter().fold((0, 0), |(all, held), grant| {
-            (all | grant.gpu_mask(), if grant.holder.is_some() { held | grant.gpu_mask() } else { held })
-        })
+    pub fn granted_gpus(&self) -> GrantedGpuMasks {
+        let mut masks = GrantedGpuMasks::default();
+        for grant in &self.grants {
+            masks.granted |= grant.gpu_mask();
+            if grant.holder.is_some() {
+                masks.held |= grant.gpu_mask();
+            }
+        }
+        masks
     }
 
     /// The mask of the GPUs that waiting requests would accept.
