@@ -339,10 +339,19 @@ fn start_all_daemons(
         candidates.into_iter().partition(|candidate| plan.is_up_to_date(&candidate.profile));
     // Start one host per home directory first. The others can then use the executable that it has installed.
     let mut seen_home_ids = BTreeSet::new();
-    let (first_per_home, rest): (Vec<InspectedHost>, Vec<InspectedHost>) =
-        outdated.into_iter().partition(|candidate| {
-            candidate.profile.shared_home_id.as_ref().is_none_or(|home| seen_home_ids.insert(home.clone()))
-        });
+    let mut first_per_home = Vec::new();
+    let mut rest = Vec::new();
+    for candidate in outdated {
+        let is_first = match &candidate.profile.shared_home_id {
+            Some(home) => seen_home_ids.insert(home.clone()),
+            None => true,
+        };
+        if is_first {
+            first_per_home.push(candidate);
+        } else {
+            rest.push(candidate);
+        }
+    }
 
     let outcomes = parallel::map(&first_per_home, plan.transport.jobs, (plan.console, "starting"), |candidate| {
         plan.start(candidate, UploadPayload::Executable)
@@ -407,6 +416,14 @@ impl DeploymentPlan<'_> {
     }
 }
 
+/// What one host sees of its peers.
+struct PeerView<'a> {
+    host: &'a SshHost,
+    member: &'a NamedHost,
+    missing: Vec<NamedHost>,
+    table: String,
+}
+
 /// Waits for convergence, prints the host table and returns the connectivity problems. Hosts on which the request fails
 /// are added to `failed`.
 fn wait_for_convergence(
@@ -430,19 +447,19 @@ fn wait_for_convergence(
     let mut results = Vec::new();
     for ((host, member), reply) in members.iter().zip(replies) {
         match reply.map(|reply| reply.agent_reply) {
-            Ok(Some(AgentReply::Met { missing, table })) => results.push((host, member, missing, table)),
+            Ok(Some(AgentReply::Met { missing, table })) => results.push(PeerView { host, member, missing, table }),
             Ok(_) => failed.push((host.clone(), HostError::BadReply("the daemon is not responding"))),
             Err(error) => failed.push((host.clone(), error)),
         }
     }
 
     // Hosts that failed are reported separately.
-    let live_members: Vec<&NamedHost> = results.iter().map(|(_, member, ..)| *member).collect();
+    let live_members: Vec<&NamedHost> = results.iter().map(|view| view.member).collect();
     let mut table = None;
     // For each host, the peers that cannot see it.
     let mut peers_not_seeing_host: BTreeMap<&NamedHost, Vec<String>> = BTreeMap::new();
     let mut isolated_hosts = Vec::new();
-    for (host, _, missing, text) in &results {
+    for PeerView { host, missing, table: text, .. } in &results {
         let missing: Vec<&NamedHost> = live_members.iter().copied().filter(|member| missing.contains(member)).collect();
         // With three or more hosts, a host that sees no peer is reported once, instead of once for each peer.
         if live_members.len() > 2 && missing.len() >= live_members.len() - 1 {

@@ -229,47 +229,56 @@ fn evaluate_metrics(
     check_metrics_plausible(&sample, advertised, proc_dir)
 }
 
+struct RequiredMetric {
+    name: &'static str,
+    file: &'static str,
+    /// What follows if it is missing.
+    consequence: &'static str,
+    /// Whether doctor can read it.
+    is_readable: bool,
+    /// `None` if the daemon's values are not available.
+    is_advertised: Option<bool>,
+}
+
 /// The failure for the first metric that this process or the daemon cannot read.
 fn check_metrics_readable(sample: &HostFacts, host_view: Option<&HostView>, proc_dir: &str) -> Option<Finding> {
     const HOST_GETS_NO_JOBS_MESSAGE: &str = "the host receives no work";
     const HOST_RANKS_LAST_MESSAGE: &str = "the host ranks last by memory";
-    // Each entry has the metric, its file, the consequence of lacking it, whether doctor can read it, and whether the
-    // daemon advertises it (`None` if the daemon's values are not available).
     let metrics = [
-        (
-            "load",
-            "loadavg",
-            HOST_GETS_NO_JOBS_MESSAGE,
-            sample.load.load1_hundredths.is_some(),
-            host_view.map(|host_view| host_view.load1_hundredths.is_some()),
-        ),
-        (
-            "cores",
-            "cpuinfo",
-            HOST_GETS_NO_JOBS_MESSAGE,
-            sample.cores.is_some(),
-            host_view.map(|host_view| host_view.cores.is_some()),
-        ),
-        (
-            "memory",
-            "meminfo",
-            HOST_RANKS_LAST_MESSAGE,
-            sample.memory_total_mib.is_some(),
-            host_view.map(|host_view| host_view.memory_total_mib.is_some()),
-        ),
+        RequiredMetric {
+            name: "load",
+            file: "loadavg",
+            consequence: HOST_GETS_NO_JOBS_MESSAGE,
+            is_readable: sample.load.load1_hundredths.is_some(),
+            is_advertised: host_view.map(|host_view| host_view.load1_hundredths.is_some()),
+        },
+        RequiredMetric {
+            name: "cores",
+            file: "cpuinfo",
+            consequence: HOST_GETS_NO_JOBS_MESSAGE,
+            is_readable: sample.cores.is_some(),
+            is_advertised: host_view.map(|host_view| host_view.cores.is_some()),
+        },
+        RequiredMetric {
+            name: "memory",
+            file: "meminfo",
+            consequence: HOST_RANKS_LAST_MESSAGE,
+            is_readable: sample.memory_total_mib.is_some(),
+            is_advertised: host_view.map(|host_view| host_view.memory_total_mib.is_some()),
+        },
     ];
 
-    for (metric, file, consequence, is_readable, is_advertised) in metrics {
+    for RequiredMetric { name, file, consequence, is_readable, is_advertised } in metrics {
         match (is_readable, is_advertised) {
             (false, _) => {
                 return Some(DoctorCheck::Metrics.fail(
-                    format!("{proc_dir}/{file} does not report this host's {metric}: {consequence}"),
+                    format!("{proc_dir}/{file} does not report this host's {name}: {consequence}"),
                     format!("cat {proc_dir}/{file} to inspect it; in a container, mount /proc or lxcfs"),
                 ));
             }
             (true, Some(false)) => {
                 return Some(DoctorCheck::Metrics.fail(
-                    format!("the daemon cannot read this host's {metric}, although you can: {consequence}"),
+                    format!("the daemon cannot read this host's {name}, although you can: {consequence}"),
                     format!(
                         "give it access to {proc_dir}/{file}: check for hidepid on the /proc mount and ProcSubset=pid in \
                      its unit"

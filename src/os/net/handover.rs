@@ -1,14 +1,14 @@
 //! Passes a TCP connection from the process that opened it to ssh, so that the connection that probed sshd also serves
 //! the login.
 //!
-//! The opener executes ssh, which closes all unknown descriptors, so a *keeper* process holds the connection meanwhile:
+//! The opener executes ssh, which closes all unknown descriptors, so a *helper* process holds the connection meanwhile:
 //!
-//! 1. The opener sends the connection to the keeper (`SocketPassingHelper`).
-//! 2. The keeper waits for a *taker* (`relay_connection_descriptor`).
+//! 1. The opener sends the connection to the helper (`SocketPassingHelper`).
+//! 2. The helper waits for a *taker* (`relay_connection_descriptor`).
 //! 3. ssh starts the taker as its `ProxyCommand`, which fetches the connection and passes it to ssh
 //!    (`forward_connection_from_helper`).
 //!
-//! The keeper listens on an abstract Unix socket with a random name and serves only its own user. Descriptors are
+//! The helper listens on an abstract Unix socket with a random name and serves only its own user. Descriptors are
 //! passed with SCM_RIGHTS (unix(7)).
 
 use std::io::{self, IoSlice, IoSliceMut};
@@ -27,14 +27,14 @@ use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg}
 use crate::os::entropy;
 use crate::os::process::privileges;
 
-/// How long the keeper waits. ssh asks for the connection soon after it starts, later on a busy machine. A late caller
+/// How long the helper waits. ssh asks for the connection soon after it starts, later on a busy machine. A late caller
 /// opens its own connection. sshd waits twice as long (LoginGraceTime).
 const SOCKET_PASSING_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The prefix of each keeper's socket name.
+/// The prefix of each helper's socket name.
 const SOCKET_NAME_PREFIX: &str = "peermon-connection-";
 
-/// The connection to a keeper that is about to start.
+/// The connection to a helper that is about to start.
 #[derive(Debug)]
 pub struct SocketPassingHelper {
     /// The socket name to give to the receiver.
@@ -43,7 +43,7 @@ pub struct SocketPassingHelper {
 }
 
 impl SocketPassingHelper {
-    /// Also returns the listener, which becomes the keeper's standard output for [`relay_connection_descriptor`].
+    /// Also returns the listener, which becomes the helper's standard output for [`relay_connection_descriptor`].
     pub fn new() -> io::Result<(Self, OwnedFd)> {
         let name = format!("{:016x}{:016x}", entropy::random_u64(), entropy::random_u64());
         let listener = UnixListener::bind_addr(&socket_address(&name)?)?;
@@ -52,13 +52,13 @@ impl SocketPassingHelper {
         Ok((Self { name, stream }, listener.into()))
     }
 
-    /// Passes `connection` to the keeper. Otherwise the keeper exits when this value is dropped.
+    /// Passes `connection` to the helper. Otherwise the helper exits when this value is dropped.
     pub fn send_connection(&self, connection: BorrowedFd<'_>) -> io::Result<()> {
         send_descriptor(self.stream.as_fd(), connection)
     }
 }
 
-/// Receives a connection on `listener` and holds it until it is taken. Returns the keeper's own descriptor of it, and
+/// Receives a connection on `listener` and holds it until it is taken. Returns the helper's own descriptor of it, and
 /// the taker's parent, which is ssh.
 pub fn relay_connection_descriptor(listener: OwnedFd) -> io::Result<(OwnedFd, Option<Pid>)> {
     let listener = UnixListener::from(listener);
@@ -76,7 +76,7 @@ fn parent_of_peer(stream: &UnixStream) -> Option<Pid> {
     Some(Pid::from_raw(peer.stat().ok()?.ppid))
 }
 
-/// Fetches the connection from the named keeper and passes it on through the socket `destination`.
+/// Fetches the connection from the named helper and passes it on through the socket `destination`.
 pub fn forward_connection_from_helper(name: &str, destination: BorrowedFd<'_>) -> io::Result<()> {
     let helper = UnixStream::connect_addr(&socket_address(name)?)?;
     if !is_peer_current_user(&helper)? {
