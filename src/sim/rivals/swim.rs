@@ -71,17 +71,29 @@ pub(in crate::sim) struct SwimHost {
     entries: Vec<SwimEntry>,
     /// Those that are still to be pinged in this round, shuffled.
     probe_order: Vec<usize>,
-    /// The current probe: its target, its start, and whether helpers were asked.
-    current_probe: Option<(usize, Timestamp, bool)>,
+    current_probe: Option<Probe>,
     sequence: u64,
     health_multiplier: u32,
     next_period_at: Timestamp,
     next_sample_at: Timestamp,
-    /// The pings that this host has sent for others: its own sequence number, the requester, and the requester's
-    /// sequence number.
-    indirect_probes: Vec<(u64, usize, u64)>,
+    indirect_probes: Vec<IndirectProbe>,
     /// The cursor from which the next updates are taken.
     update_cursor: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Probe {
+    target: usize,
+    since: Timestamp,
+    has_asked_helpers: bool,
+}
+
+/// A ping that this host has sent for another.
+#[derive(Clone, Copy, Debug)]
+struct IndirectProbe {
+    local_sequence: u64,
+    requester: usize,
+    requester_sequence: u64,
 }
 
 impl SwimHost {
@@ -270,10 +282,10 @@ impl Protocol for SwimHost {
         let ping_timeout = self.scaled_timeout(PING_TIMEOUT);
         let period = self.scaled_timeout(PROTOCOL_PERIOD);
         // If the ping is unanswered, ask other hosts to ping the target.
-        if let Some((target, since, false)) = self.current_probe
+        if let Some(Probe { target, since, has_asked_helpers: false }) = self.current_probe
             && now.since(since) >= ping_timeout
         {
-            self.current_probe = Some((target, since, true));
+            self.current_probe = Some(Probe { target, since, has_asked_helpers: true });
             let relay_candidates: Vec<usize> = (0..self.entries.len())
                 .filter(|id| ![self.local_index, target].contains(id) && self.entries[*id].state == MemberState::Alive)
                 .collect();
@@ -286,7 +298,7 @@ impl Protocol for SwimHost {
 
         // At the end of a period, suspect a target that has still not answered, and probe the next one.
         if self.next_period_at <= now {
-            if let Some((target, ..)) = self.current_probe.take() {
+            if let Some(Probe { target, .. }) = self.current_probe.take() {
                 self.health_multiplier = (self.health_multiplier + 1).min(HEALTH_MULTIPLIER_MAX);
                 let incarnation = self.entries[target].incarnation;
                 let state = MemberState::Suspect { since: now, confirmations: 0 };
@@ -300,7 +312,7 @@ impl Protocol for SwimHost {
             self.next_period_at = now.after(period);
             self.sequence += 1;
             if let Some(target) = self.next_probe_target(context) {
-                self.current_probe = Some((target, now, false));
+                self.current_probe = Some(Probe { target, since: now, has_asked_helpers: false });
                 self.send(target, SwimMessageKind::Ping(self.sequence), context);
             }
         }
@@ -315,10 +327,8 @@ impl Protocol for SwimHost {
             }
         }
 
-        let indirect_probe_at = self
-            .current_probe
-            .filter(|(.., helpers_asked)| !helpers_asked)
-            .map(|(_, since, _)| since.after(ping_timeout));
+        let indirect_probe_at =
+            self.current_probe.filter(|probe| !probe.has_asked_helpers).map(|probe| probe.since.after(ping_timeout));
         let deadline =
             indirect_probe_at.into_iter().chain([self.next_sample_at]).fold(self.next_period_at, Timestamp::min);
         deadline.max(now.after(Duration::from_millis(1)))
@@ -339,15 +349,17 @@ impl Protocol for SwimHost {
             SwimMessageKind::PingRequest(target, sequence) => {
                 // Sequence numbers of indirect pings are above those of direct ones.
                 let local_sequence = (1 << 40) + self.indirect_probes.len() as u64 + self.sequence;
-                self.indirect_probes.push((local_sequence, from, sequence));
+                self.indirect_probes.push(IndirectProbe {
+                    local_sequence,
+                    requester: from,
+                    requester_sequence: sequence,
+                });
                 self.send(target, SwimMessageKind::Ping(local_sequence), context);
             }
             SwimMessageKind::Ack(sequence) => {
-                if let Some(index) =
-                    self.indirect_probes.iter().position(|(local_sequence, ..)| *local_sequence == sequence)
-                {
-                    let (_, requester, sequence) = self.indirect_probes.swap_remove(index);
-                    self.send(requester, SwimMessageKind::Ack(sequence), context);
+                if let Some(index) = self.indirect_probes.iter().position(|probe| probe.local_sequence == sequence) {
+                    let probe = self.indirect_probes.swap_remove(index);
+                    self.send(probe.requester, SwimMessageKind::Ack(probe.requester_sequence), context);
                 } else if sequence == self.sequence && self.current_probe.take().is_some() {
                     self.health_multiplier = self.health_multiplier.saturating_sub(1);
                 }
