@@ -1,7 +1,9 @@
 //! *Claims*: the requests by which a waiting command (the *waiter*) reserves resources on a host, and their answers.
 //!
 //! A claim names the acceptable GPUs as a bit mask. A job without GPUs claims the *job slot* instead, which is one more
-//! bit in that mask. The host either *grants* the claim or refuses it for now. See `docs/internals/reservations.md`.
+//! bit in that mask. The host's ledger drops the job slot from a claim that also asks for CPUs or memory.
+//!
+//! The host either *grants* the claim or refuses it for now. See `docs/internals/reservations.md`.
 
 use super::job::{JobId, WaitReason};
 

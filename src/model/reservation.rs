@@ -95,7 +95,7 @@ pub struct HoldReservationRequest {
     pub acceptable_gpus: u32,
     /// The number of GPUs needed.
     pub count: u8,
-    /// The GPUs on which the job is running; zero before it starts.
+    /// The GPUs on which the job is running, or `Claim::JOB_SLOT` if it runs without any; zero before it starts.
     pub active_gpu_mask: u32,
     /// The age of the reservation, which a restarted daemon does not know.
     pub age_seconds: u32,
