@@ -462,7 +462,9 @@ impl LocalHost {
         if !std::mem::replace(&mut self.has_duplicate_id, true) {
             out.push(Effect::LogEvent(Event::DuplicateId));
         }
-        self.incarnation_increase_times.truncate(DUPLICATE_ID_THRESHOLD);
+        if self.incarnation_increase_times.len() > DUPLICATE_ID_THRESHOLD {
+            self.incarnation_increase_times.pop_front();
+        }
         self.request_session(cx, cx.settings.interval, out);
     }
 

@@ -1,4 +1,4 @@
-//! Timing tests for the samples between reports.
+//! Timing tests for the samples between reports, and for the detection of a duplicate id.
 
 use std::time::Duration;
 
@@ -52,4 +52,21 @@ fn only_reports_need_a_wakeup() {
 fn report_replaces_the_last_sample() {
     let (samples, _) = count_samples(Duration::from_secs(5));
     assert!(samples <= 380, "{samples} samples for about 120 reports");
+}
+
+#[test]
+fn duplicate_id_outlasts_the_latest_conflict() {
+    let fixture = Fixture::new(1);
+    let at = |seconds| GossipContext { now: fixture.now.after(Duration::from_secs(seconds)), ..fixture.context() };
+    let mut host = LocalHost::new(fixture.now, identity(0), session(0).into(), 1, at(0).settings.interval);
+    let mut rng = SeededRng::new(1);
+    let mut out = Effects::new();
+    for seconds in [0, 1, 2, 290] {
+        host.record_incarnation_increase(&at(seconds), &mut out);
+    }
+
+    host.tick(&at(590), &mut rng, &mut out);
+    assert!(host.has_duplicate_id());
+    host.tick(&at(591), &mut rng, &mut out);
+    assert!(!host.has_duplicate_id());
 }
