@@ -1,7 +1,7 @@
 //! The built-in health checks, which `[sense.checks]` enables and `peermon sense` runs. A check that cannot determine
 //! its result does not count as failing.
 
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -71,7 +71,7 @@ impl BuiltInCheck {
     /// Runs the check.
     pub fn run(self, machine: &LocalMachine) -> CheckOutcome {
         match self {
-            Self::Sshd => check_sshd(SocketAddr::from((Ipv4Addr::LOCALHOST, SSH_PORT))),
+            Self::Sshd => check_sshd(SocketAddr::from((Ipv4Addr::LOCALHOST, SSH_PORT)), CHECK_TIMEOUT),
             Self::Disk => match check_disk_space(Path::new("/"))? {
                 None => check_disk_space(Path::new("/tmp")),
                 problem => Ok(problem),
@@ -101,11 +101,15 @@ impl BuiltInCheck {
 
 pub(super) const SSH_PORT: u16 = 22;
 
-fn check_sshd(address: SocketAddr) -> CheckOutcome {
+fn check_sshd(address: SocketAddr, timeout: Duration) -> CheckOutcome {
     let problem = |description: &str| Ok(Some(format!("{description} port {}", address.port())));
-    let Ok(mut stream) = TcpStream::connect_timeout(&address, CHECK_TIMEOUT) else { return problem("refuses") };
+    let mut stream = match TcpStream::connect_timeout(&address, timeout) {
+        Ok(stream) => stream,
+        Err(error) if error.kind() == ErrorKind::ConnectionRefused => return problem("refuses"),
+        Err(_) => return problem("does not answer on"),
+    };
     let mut banner = [0; 4];
-    let read_result = stream.set_read_timeout(Some(CHECK_TIMEOUT)).and_then(|()| stream.read_exact(&mut banner));
+    let read_result = stream.set_read_timeout(Some(timeout)).and_then(|()| stream.read_exact(&mut banner));
     if read_result.is_ok() && banner == *b"SSH-" { Ok(None) } else { problem("sends no SSH banner on") }
 }
 
@@ -332,10 +336,25 @@ mod tests {
                 listener.accept().unwrap().0.write_all(reply.as_bytes()).unwrap();
             }
         });
-        assert_eq!(check_sshd(address), Ok(None));
-        assert_eq!(check_sshd(address), Ok(Some(format!("sends no SSH banner on port {}", address.port()))));
+        assert_eq!(check_sshd(address, CHECK_TIMEOUT), Ok(None));
+        assert_eq!(
+            check_sshd(address, CHECK_TIMEOUT),
+            Ok(Some(format!("sends no SSH banner on port {}", address.port())))
+        );
         server.join().unwrap();
-        assert_eq!(check_sshd(address), Ok(Some(format!("refuses port {}", address.port()))));
+        assert_eq!(check_sshd(address, CHECK_TIMEOUT), Ok(Some(format!("refuses port {}", address.port()))));
+    }
+
+    #[test]
+    fn sshd_timeout_is_not_a_refusal() {
+        // The kernel ignores connection attempts while the listener's backlog is full.
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        socket2::SockRef::from(&listener).listen(0).unwrap();
+        let address = listener.local_addr().unwrap();
+        let _queued = TcpStream::connect(address).unwrap();
+
+        let outcome = check_sshd(address, Duration::from_millis(100));
+        assert_eq!(outcome, Ok(Some(format!("does not answer on port {}", address.port()))));
     }
 
     #[test]
