@@ -9,6 +9,7 @@ use super::error::HostError;
 use super::protocol::{AgentReply, DeployedDaemon};
 use super::remote::RemoteReply;
 use crate::config::ssh_hosts::parse_user;
+use crate::model::is_advertisable;
 use crate::os::net::{listeners, udp};
 
 /// The information that bootstrap.sh reports about a host.
@@ -79,11 +80,11 @@ fn parse_glibc_minor(version_line: &str) -> Option<u32> {
     version.strip_prefix("2.")?.parse().ok()
 }
 
-/// The server address in `SSH_CONNECTION`, or `name` if that address is missing, loopback or has an IPv6 scope such as
-/// `%eth0`. An IPv4 link-local address is accepted.
+/// The server address in `SSH_CONNECTION`, or `name` if that address is missing, loopback or link-local. A
+/// daemon advertises the address from which it reaches its seeds, and cannot advertise a link-local one.
 fn seed_address(ssh_connection: Option<&str>, name: Option<&str>) -> Option<String> {
     let address = ssh_connection.and_then(|ssh_connection| ssh_connection.split(' ').nth(2)?.parse::<IpAddr>().ok());
-    let address = address.map(|address| address.to_canonical()).filter(|address| !address.is_loopback());
+    let address = address.map(|address| address.to_canonical()).filter(|address| is_advertisable(*address));
     address.map(|address| address.to_string()).or_else(|| name.map(str::to_owned))
 }
 
@@ -128,6 +129,7 @@ mod tests {
         let seed_for = |ssh_connection: &str| seed_address(Some(ssh_connection), Some("node1")).unwrap();
         assert_eq!(seed_for("10.9.0.254 50000 10.9.0.1 22"), "10.9.0.1");
         assert_eq!(seed_for("::1 50000 2001:db8::1 22"), "2001:db8::1");
+        assert_eq!(seed_for("169.254.0.2 50000 169.254.0.1 22"), "node1");
         for local_only in ["127.0.0.1 1 127.0.0.1 22", "::1 1 ::1 22", "fe80::2%eth0 1 fe80::1%eth0 22", "", "x"] {
             assert_eq!(seed_for(local_only), "node1", "{local_only}");
         }
