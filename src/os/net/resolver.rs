@@ -91,7 +91,8 @@ pub fn resolve_all(names: BTreeSet<String>, timeout: Duration) -> BTreeMap<Strin
 /// Like [`resolve_all`], but starts the lookups in the given order, and retries a temporary failure once before it omits the name.
 pub(crate) fn resolve_with_retry(names: &[&str], timeout: Duration) -> BTreeMap<String, Vec<IpAddr>> {
     let started = Instant::now();
-    let mut answers: BTreeMap<_, _> = PendingNameLookups::start(names.to_vec()).definite_answers(timeout).collect();
+    let mut answers: BTreeMap<_, _> =
+        PendingNameLookups::start(names.iter().copied()).definite_answers(timeout).collect();
 
     let missing: Vec<&str> = names.iter().copied().filter(|name| !answers.contains_key(*name)).collect();
     if !missing.is_empty()
