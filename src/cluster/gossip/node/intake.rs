@@ -154,6 +154,9 @@ impl Node {
                     self.handle_new_record(now, &record_ref, previous_accuser, &mut outcome);
                     if self.roster.session_of(id) != session {
                         self.handle_session_change(now, id);
+                        if session.is_some() {
+                            self.renew_suspicions_by(now, id);
+                        }
                     }
                     if record_ref.is_metadata() && has_metadata && !is_from_origin {
                         self.with_components(now, |_, cx, out| echo_metadata_if_neighbour(cx, id, out));

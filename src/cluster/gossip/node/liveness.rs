@@ -8,7 +8,9 @@
 use super::Node;
 use crate::cluster::gossip::context::Effect;
 use crate::cluster::gossip::failure::heartbeat::NeighbourProbe;
-use crate::cluster::gossip::validate::signatures::{is_eligible_accuser, should_reissue_suspicion};
+use crate::cluster::gossip::validate::signatures::{
+    is_eligible_accuser, is_signing_successor, should_reissue_suspicion,
+};
 use crate::model::{Age, Aged, Destination, Inquiry, Message, NodeId, Record, Timestamp};
 
 impl Node {
@@ -184,21 +186,21 @@ impl Node {
         if self.components.failure_detector.is_watching(id) {
             self.apply_effect(now, Effect::CheckReachability(id));
         }
-        self.renew_suspicions_by(now, id);
     }
 
-    /// Signs `accuser`'s suspicions again with this host's key, if all hosts accept this host as their accuser.
+    /// Signs `accuser`'s suspicions again with this host's key, if this host is a close ring successor of the suspect.
     ///
     /// `accuser` signed them with the key of its previous session, so a host that missed one would reject it as forged.
-    /// Only a suspicion that outlasted its grace period is renewed, and one of a dead host is not needed any more.
-    fn renew_suspicions_by(&mut self, now: Timestamp, accuser: NodeId) {
+    /// Only hosts in the state `suspect` count. They have outlasted the grace period, in which this host pinged them if
+    /// the accuser was distant, and their reports have not expired yet.
+    pub(super) fn renew_suspicions_by(&mut self, now: Timestamp, accuser: NodeId) {
         let cx = self.context(now);
         let suspects: Vec<NodeId> = self
             .roster
             .iter()
             .map(|(id, _)| id)
             .filter(|id| self.roster.suspected_by(*id) == Some(accuser))
-            .filter(|id| cx.is_suspect(*id) && is_eligible_accuser(&cx, *id, cx.local_id))
+            .filter(|id| cx.is_suspect(*id) && is_signing_successor(&cx, *id, cx.local_id))
             .collect();
 
         for id in suspects {

@@ -334,18 +334,19 @@ pub(crate) fn is_eligible_accuser(cx: &GossipContext, id: NodeId, suspecting_hos
     !host_signs_records(cx, id) || is_close_ring_successor(cx, id, suspecting_host)
 }
 
+/// Whether all hosts check and accept `accuser`'s signature on a suspicion of `id`.
+pub(crate) fn is_signing_successor(cx: &GossipContext, id: NodeId, accuser: NodeId) -> bool {
+    host_signs_records(cx, id) && host_signs_records(cx, accuser) && is_close_ring_successor(cx, id, accuser)
+}
+
 /// Whether to raise an active suspicion again ourselves, because reports that arrived late have made it too stale for
 /// other hosts. Both we and its accuser must be close ring successors, so that a distant host's suspicion is never
 /// promoted.
 pub(crate) fn should_reissue_suspicion(cx: &GossipContext, id: NodeId) -> bool {
-    let is_from_neighbour = |stored: &Suspicion| {
-        [stored.by, cx.local_id].iter().all(|suspecting_host| {
-            host_signs_records(cx, *suspecting_host) && is_close_ring_successor(cx, id, *suspecting_host)
-        })
-    };
-    cx.roster
-        .active_suspicion(id)
-        .is_some_and(|stored| host_signs_records(cx, id) && is_suspicion_stale(cx, stored) && is_from_neighbour(stored))
+    let Some(stored) = cx.roster.active_suspicion(id) else { return false };
+    is_suspicion_stale(cx, stored)
+        && is_signing_successor(cx, id, stored.by)
+        && is_signing_successor(cx, id, cx.local_id)
 }
 
 fn host_signs_records(cx: &GossipContext, id: NodeId) -> bool {
