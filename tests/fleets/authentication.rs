@@ -91,6 +91,21 @@ fn forged_metadata_is_rejected() {
     });
 }
 
+/// Of two records with one version, the table keeps the one that sorts first. Some of these sessions do.
+#[test]
+fn forged_session_of_equal_version_is_rejected() {
+    check_no_effect(20, 5.0, 10.0, "with other keys and the same version", |fleet, second| {
+        let (metadata, _) = victim_records(fleet);
+        let keys = SessionKeys::generate([second as u8; 32], true);
+        let signed =
+            OriginProof { key: keys.public_key().unwrap(), base: 0, anchor: HashLink::default(), signature: [0; 64] };
+        let mut forged = HostMetadata { session: keys.session(), signed: Some(Box::new(signed)), ..metadata };
+        forged.name = "evil".parse().unwrap();
+        sign_metadata(&keys, &mut forged);
+        vec![fresh_record(Record::Card(Box::new(forged)))]
+    });
+}
+
 #[test]
 fn forged_or_altered_reports_are_rejected() {
     let idle = Load { load1_hundredths: Some(0), memory_available_mib: Some(1 << 20) };

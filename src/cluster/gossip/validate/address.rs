@@ -2,7 +2,7 @@
 //! the *welcome*, must come from the *session* on that metadata, which is the encryption identity of one run of its
 //! daemon. Any holder of the cluster key can spoof a source address, so only a round trip is evidence.
 //!
-//! A newer metadata record that would replace a known host or session is held until its address responds or times out.
+//! A metadata record that would replace a known host or session is held until its address responds or times out.
 //! A live owner responds in its own session, which exposes a forged record. The record is then *echoed*: sent to the
 //! owner, which supersedes it with a higher version.
 
@@ -83,9 +83,9 @@ impl AddressValidator {
             .any(|validation| validation.metadata.as_ref().is_some_and(|metadata| metadata.record.id == id))
     }
 
-    /// Whether `metadata` must not be merged yet. It conflicts if it gives an available host a new session in a higher
-    /// version, or adds a host at an occupied socket or at an IP address that has its maximum of hosts. A conflicting
-    /// record is held while its address is validated.
+    /// Whether `metadata` must not be merged yet. It conflicts if it gives an available host a new session in an equal
+    /// or higher version, or adds a host at an occupied socket or at an IP address that has its maximum of hosts. A
+    /// conflicting record is held while its address is validated.
     pub fn defer_if_metadata_conflicts(
         &mut self,
         cx: &GossipContext,
@@ -99,7 +99,7 @@ impl AddressValidator {
         let has_conflict = match stored {
             Some((host, stored)) => {
                 let is_available = cx.state_of(metadata.id, host).is_available();
-                stored.record.session != metadata.session && metadata.version > stored.record.version && is_available
+                stored.record.session != metadata.session && metadata.version >= stored.record.version && is_available
             }
             None => {
                 cx.other_hosts_at(address, metadata.id).next().is_some()
