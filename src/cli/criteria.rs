@@ -15,7 +15,7 @@ pub(crate) enum CriteriaError {
     /// `-c`, `-m` or `-r` was combined with a policy other than `classic`.
     #[error("--policy {0} cannot be used with -c, -m or -r")]
     ConflictingPolicies(PolicyName),
-    /// The environment.
+    /// `PEERMON_POLICY` is invalid.
     #[error(transparent)]
     InvalidEnvVariable(#[from] EnvVariableError),
 }

@@ -24,7 +24,7 @@ pub(crate) const MARKER_FILE: &str = "simulated-hosts";
 /// A demo that was killed leaves its sockets behind, so only a connection shows that it runs.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The replacement for ssh in that directory.
+/// The replacement for ssh in the demo's directory.
 pub(crate) const SSH_PROGRAM: &str = "peermon-demo-ssh";
 
 /// The subdirectory that replaces `~/.local/state`, and so holds the queue and the job records.
@@ -138,7 +138,7 @@ pub(crate) fn find_running_demo_socket() -> Option<PathBuf> {
         })
 }
 
-/// A command must not run a program from another user's directory.
+/// The demo's directory, if this user owns it and no other can write to it. Commands run a program from there.
 fn own_directory(daemon: &DaemonSelector) -> Option<PathBuf> {
     let is_private =
         |metadata: fs::Metadata| metadata.uid() == privileges::current_uid() && metadata.mode() & 0o022 == 0;

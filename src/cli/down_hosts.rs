@@ -47,7 +47,8 @@ pub(crate) fn fetch_expired_hosts(settings: &LoadedSettings, daemon: &DaemonSele
     settings.request(daemon, request_expired_hosts).map(|(_, hosts, _)| hosts).unwrap_or_default()
 }
 
-/// A row for each host that the history records as down.
+/// A row for each host that the history records as down. A host that was sampled within the last day is dated by its
+/// last event, and keeps its last readings if the daemon has them. An older one has only a name, a state and an age.
 pub(crate) fn request_expired_hosts(client: &mut Client) -> Result<Vec<HostView>, ClientError> {
     let mut history = client.history(&HistoryQuery::Then(0))?;
     history.hosts.retain(|host| matches!(&*host.state, "dead" | "left" | "suspected"));

@@ -1,4 +1,7 @@
-//! Detects a private daemon that commands use instead of the user's `peermon net up` network.
+//! Detects a user's daemon that hides their `peermon net up` network.
+//!
+//! Commands fall back to that network only if no daemon has the default client port and the settings name no port. A
+//! daemon that the user started or installed earlier therefore keeps getting all requests.
 
 use super::daemon_commands;
 use crate::client::{Client, DaemonEndpoint, DaemonSelector, Port};
@@ -11,7 +14,7 @@ use crate::os::shell;
 pub(crate) const MESSAGE: &str =
     "commands on this host use your other private daemon, not the network from 'peermon net up'";
 
-/// How to retire that daemon, if there is one.
+/// The instructions for retiring the daemon that hides the network, or `None` if there is no such daemon.
 pub(crate) fn find_fix() -> Option<String> {
     let environment = Environment::of_process();
     let deployed_port = deployment::client_port(&environment)?;

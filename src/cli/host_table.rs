@@ -5,7 +5,7 @@ use crate::client::HostTable;
 use crate::config::closest_match;
 use crate::model::HostView;
 
-/// Whether the daemon knows only its own host, which is a collector.
+/// Whether the daemon knows only its own host, which is a collector and so accepts no work.
 pub(crate) fn is_lone_collector(table: &HostTable) -> bool {
     matches!(&table.hosts[..], [host] if host.id == table.own && host.collector)
 }
@@ -35,7 +35,7 @@ pub(crate) fn local_host(table: &HostTable) -> Result<&HostView, Failure> {
 /// The hint for a host name that is not in `table`.
 pub(crate) fn unknown_host_hint(name: &str, table: &HostTable) -> String {
     let names: Vec<&str> = table.hosts.iter().flat_map(|host| [host.name.short(), host.name.as_str()]).collect();
-    // node9 is not a misspelling of node1.
+    // Only names with the same number are suggested, because node9 is not a misspelling of node1.
     let host_number =
         |name: &str| name.replace(|char: char| !char.is_ascii_digit(), "").trim_start_matches('0').to_owned();
     let names: Vec<&str> =

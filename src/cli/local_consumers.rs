@@ -1,4 +1,7 @@
-//! Finds the consumers of this machine with the caller's own rights, so that its views name whatever `ps` would.
+//! Measures this machine's heaviest *consumers*: groups of processes with the same user and program.
+//!
+//! The list that a daemon publishes may hide names. For the local host, views therefore scan `/proc` with the user's
+//! own rights, and show whatever `ps` would.
 
 use std::time::{Duration, Instant};
 use std::{io, thread};
@@ -86,7 +89,7 @@ impl LocalConsumers {
     }
 }
 
-/// Even a daemon on this machine describes another if its `/proc` is simulated.
+/// Whether `host` reports this machine's uptime. A local daemon that reads a simulated `/proc` does not.
 fn has_this_uptime(host: &HostView) -> bool {
     let (Some(reported), Ok(local)) = (host.uptime_seconds, Uptime::current()) else { return false };
     reported.abs_diff(local.uptime as u64) <= UPTIME_TOLERANCE_SECONDS

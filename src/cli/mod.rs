@@ -1,6 +1,7 @@
 //! Code that all commands share: common options, settings, output and exit codes.
 //!
-//! [`render`] formats output without I/O, and `console` prints it.
+//! A typical command parses the options in `args`, loads `settings`, and fetches and ranks the daemon's hosts with
+//! `host_query`. [`render`] formats the result without I/O, and `console` prints it. Errors are an `exit::Failure`.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_macros,

@@ -20,7 +20,7 @@ pub(crate) type LoadTrendByHost = BTreeMap<String, [Option<u16>; TREND_POINTS]>;
 /// The samples fetched so far.
 pub(crate) struct TrendCache {
     started_at: Instant,
-    /// Keyed by the number of the sparkline step.
+    /// Keyed by step. The sparkline covers steps 0 to 19 at `started_at`, steps 1 to 20 after 30 s, and so on.
     loads: BTreeMap<u64, LoadByHost>,
 }
 

@@ -110,7 +110,7 @@ fn usage_failure(error: &Error, command: &Command, path: &str) -> Failure {
     Failure::new(Exit::Usage, message, hint)
 }
 
-/// The name that `typed` abbreviates or misspells. Stricter than clap, which suggests `--port` for `--sort`.
+/// The name that `input` abbreviates or misspells. Stricter than clap, which suggests `--port` for `--sort`.
 fn suggest_similar_name<'a>(input: &str, mut names: Vec<&'a str>) -> Option<&'a str> {
     let input = input.to_lowercase();
     names.retain(|name| name.chars().next() == input.chars().next());

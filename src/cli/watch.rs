@@ -56,8 +56,8 @@ pub fn print_repeatedly(
     }
 }
 
-/// Replaces the file at `path` atomically whenever the result changes. Empty output leaves it as it is. So does a single
-/// query that finds too few hosts, if the user `has_minimum`.
+/// Replaces the file at `path` atomically whenever the result changes. The file is left alone if the output is empty,
+/// or if a single query finds too few hosts and `has_minimum` is set (`--min`, or `--strict` with `-n`).
 pub fn write_to_file(
     mut render: impl FnMut() -> Result<RenderedOutput, Failure>,
     interval: Option<Duration>,
@@ -165,6 +165,7 @@ fn render_frame(text: &str, notes: &[String], height: usize) -> String {
     let visible_line_count = if lines.len() > available_line_count { available_line_count - 1 } else { lines.len() };
     let hidden_line_count = lines.len() - visible_line_count;
 
+    // Move to the top left and turn line wrapping off. The frame ends by erasing the rest and turning it on again.
     let mut frame = "\x1b[H\x1b[?7l".to_owned();
     let mut push_line =
         |push_line: &str| write!(frame, "{push_line}\x1b[K\r\n").expect("writing to a String cannot fail");

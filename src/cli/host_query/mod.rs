@@ -74,7 +74,8 @@ impl HostQuery {
         Self::from_args(&ChooseArgs::default(), client, console)
     }
 
-    /// A request for a login, for which a stray load counts as users.
+    /// A request for a login. A host with slightly more load than the best stays tied, and its extra tasks count as
+    /// users.
     pub fn for_login(flags: &ChooseArgs, client: &ClientArgs, console: &Console) -> Result<Self, Failure> {
         let mut query = Self::from_args(flags, client, console)?;
         query.criteria.counts_stray_load = true;

@@ -56,7 +56,8 @@ pub(crate) fn check_filter_names(filters: &[Filter], table: &HostTable) -> Resul
     Err(Failure::new(Exit::Usage, message, hint))
 }
 
-/// The warning for someone who uses the field `free`, if they must have meant the column FREE.
+/// Warns that the field `free` is disk space, whereas the column FREE is memory. Returns `None` if any host reports the
+/// free space of a directory besides `/tmp`, because the user may then mean the field.
 pub(crate) fn mistaken_free_field_warning(table: &HostTable) -> Option<String> {
     // The first directory is /tmp, which has its own field.
     if table.hosts.iter().filter_map(disk_space_of).any(|space| space.free.len() > 1) {

@@ -131,6 +131,7 @@ pub(crate) fn no_eligible_host_error(message: impl fmt::Display, table: &HostTab
     Failure::new(Exit::NoEligibleHost, message, hint)
 }
 
+/// The hint if the only known host is this one, and it is a collector, which accepts no work.
 fn lone_collector_hint(table: &HostTable) -> String {
     let peer_advice = if table.isolated && !is_loopback_only_host(table) {
         "run 'peermon doctor' to see why no peer answers"

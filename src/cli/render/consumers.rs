@@ -1,4 +1,4 @@
-//! The table of a host's heaviest consumers.
+//! The table of a host's heaviest consumers, which are groups of processes with the same user and program.
 
 use super::table::{Alignment, Cell, format_nonempty_columns};
 use super::{ColourStyle, units};

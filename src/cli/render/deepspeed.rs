@@ -1,7 +1,7 @@
 //! DeepSpeed's selection of GPUs.
 //!
 //! `slots=N` in a host file means devices 0 to N − 1. Any other set needs a slot count that covers its highest device, and
-//! `--include` on DeepSpeed's command line.
+//! `--include` on DeepSpeed's command line. For example, devices 2 and 3 of host `a` need `slots=4` and `a:2,3`.
 
 use crate::facts::{Gpu, GpuRequest, GpuVendor, Gpus};
 use crate::model::HostView;
@@ -16,7 +16,9 @@ pub struct GpuSelection {
 }
 
 impl GpuSelection {
-    /// Selects `count` free GPUs that match `request`, or all of them. Those in the slot mask `granted_gpu_mask` come first.
+    /// Selects `count` free GPUs of one vendor that match `request`, or all of them. Those that are reserved for the
+    /// job, which have a bit in `granted_gpu_mask`, come first. If too few are usable, it selects devices 0 to
+    /// `count - 1`.
     #[must_use]
     pub fn new(host: &HostView, request: Option<&GpuRequest>, count: Option<usize>, granted_gpu_mask: u32) -> Self {
         let gpus = Gpus::from_host_including_unusable(host).unwrap_or_default().list;

@@ -153,7 +153,7 @@ pub fn format_table(rows: &[GpuRow], style: ColourStyle) -> String {
     format_table_without(&[], rows, style)
 }
 
-/// A plain table without as many minor columns as it takes to show the users within `width`.
+/// A plain table that drops minor columns, one at a time, until everything up to the column USER fits within `width`.
 #[must_use]
 pub fn format_table_within(width: usize, rows: &[GpuRow]) -> String {
     const MINOR_COLUMNS: [&str; 4] = ["TEMP", "FOR", "UTIL", "MODEL"];
@@ -166,7 +166,7 @@ pub fn format_table_within(width: usize, rows: &[GpuRow]) -> String {
     format_table_without(&MINOR_COLUMNS[..omitted_count], rows, ColourStyle::Plain)
 }
 
-/// The table of one host, without as many minor columns as it takes to fit within `width`.
+/// The table of one host. It drops HOST, and then other minor columns one at a time until it fits within `width`.
 pub(crate) fn format_host_table(width: usize, rows: &[GpuRow], style: ColourStyle) -> String {
     const MINOR_COLUMNS: [&str; 6] = ["HOST", "WAITING", "FOR", "TEMP", "MODEL", "MEMORY"];
     let fits = |count: &usize| {

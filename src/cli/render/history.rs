@@ -1,4 +1,7 @@
-//! Formats history as sparklines, tables, JSON and CSV, and formats the event log. The caller supplies local times.
+//! Formats history as sparklines, tables and CSV, and formats the event log. The caller supplies local times.
+//!
+//! A *span* has one series per metric (`figures`), with a value for each *step* of time, oldest first. Its
+//! `ended_seconds` is the age of the last step.
 
 use super::ColourStyle;
 use super::table::format_plain;
@@ -26,7 +29,7 @@ pub type TimeFormatter<'a> = &'a dyn Fn(u64) -> String;
 const METRICS: [&str; 6] =
     ["load1_tenths", "load_percent", "memory_used_percent", "gpus_busy_percent", "gpu_utilization_percent", "users"];
 
-/// The metrics before the time in CSV. Later ones follow it, so that no column moves.
+/// The CSV columns that precede `time`. All other metrics follow it, so that no released column moves.
 const LEADING_CSV_METRICS: [&str; 4] = ["load_percent", "memory_used_percent", "gpus_busy_percent", "users"];
 
 /// The series to display. Running tasks appear only if the load average was not always recorded.
@@ -70,13 +73,14 @@ fn format_value(metric: &str, value: u64, cores: Option<u64>) -> String {
     }
 }
 
-/// The part of a span within `period`.
+/// The part of a span within `period`. Steps are counted back from the newest: the result reaches back
+/// `steps_from_start` steps, and omits the newest `dropped_steps`, which are after the end of the period.
 #[must_use]
 pub fn trim_to_period(span: &HistorySpan, period: HistoryPeriod) -> HistorySpan {
     let step_seconds = u64::from(span.step_seconds.max(1));
     let dropped_steps = period.until_seconds.saturating_sub(span.ended_seconds).div_ceil(step_seconds) as usize;
 
-    // Subtracting the age of the open step too would drop readings from the start of the period.
+    // Only whole steps of the span's age are subtracted, so that no reading at the start of the period is lost.
     let period_steps = period.since_seconds.div_ceil(step_seconds).saturating_sub(span.ended_seconds / step_seconds);
     let steps_from_start = (period_steps as usize).max(dropped_steps + 1);
 
@@ -104,7 +108,8 @@ fn downsample(values: &[Option<u16>], max_points: usize) -> Vec<Option<u16>> {
     values.chunks(values.len().div_ceil(max_points).max(1)).map(mean).collect()
 }
 
-/// One sparkline of the means per metric. A full bar is the highest point, but at least 100 %.
+/// One sparkline of the means per metric. A full bar is the highest point, but at least 100 % or, for the load, the
+/// number of cores. For users, it is the recorded maximum.
 #[must_use]
 pub fn sparklines(span: &HistorySpan, cores: Option<u64>, is_ascii: bool) -> String {
     let format_series_line = |series: &MetricSeries| {
@@ -156,7 +161,8 @@ pub fn format_state(history: &HostHistory, format_time: TimeFormatter<'_>) -> St
     text + "\n"
 }
 
-/// Rows of hourly steps divide a day evenly, so that days can be compared.
+/// How many steps one table row combines. Hourly steps are rounded up to a divisor of 24, so that days can be compared:
+/// a week needs 7 hours per row, and gets 8.
 fn steps_per_row(step_count: usize, step_seconds: u32) -> usize {
     let steps = step_count.div_ceil(ROWS_MAX).max(1);
     if step_seconds < HOUR_SECONDS {

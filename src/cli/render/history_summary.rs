@@ -45,7 +45,7 @@ const CSV_COLUMNS: [CsvColumn; 13] = [
     ("gpus_all_busy_percent", |usage| usage.gpus_all_busy_percent),
 ];
 
-/// These follow the times, so that no released column moves.
+/// These columns follow `since` and `until`, so that no released column moves.
 const TRAILING_CSV_COLUMNS: [CsvColumn; 3] = [
     ("load1_mean", |usage| usage.load1_mean),
     ("load1_max", |usage| usage.load1_max),

@@ -157,6 +157,9 @@ fn find_name_syntax_problem(host: &HostView, format: HostfileFormat) -> Option<H
     is_unsupported.then_some(HostNameProblem::Unsupported)
 }
 
+/// Why the name might lead the launcher to another machine, or to none. A name that ssh maps need not resolve. Any
+/// other must resolve to an address of `host`, and to no loopback or other host's address. This machine's name may
+/// resolve to loopback.
 fn find_name_resolution_problem(
     host: &HostView,
     known_hosts: &[HostView],

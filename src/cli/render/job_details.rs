@@ -4,7 +4,8 @@ use super::jobs::{JobRow, format_duration, format_resources};
 use super::table::format_plain;
 use super::{escape_to_one_line, units};
 
-/// One line for each fact that is known, and then the `story`, which has its own headings. `format_time` formats a Unix time.
+/// One line for each known detail of the job, followed by the `story`: further pairs of a heading and a text.
+/// `format_time` formats a Unix time.
 #[must_use]
 pub fn format_details(row: JobRow<'_>, story: Vec<(&str, String)>, format_time: impl Fn(u64) -> String) -> String {
     let job = row.summary;

@@ -39,7 +39,8 @@ const COMMAND_CHARS_MAX: usize = 40;
 /// A longer list does not fit a small terminal.
 const UNFOLDED_ROWS_MAX: usize = 20;
 
-/// A folded list keeps this many of the first waiting and stalled jobs, and of the latest successes.
+/// A *folded* list is a long one that is cut down for a terminal. It keeps all running jobs and all failures that were
+/// not rerun, but only this many each of the first waiting jobs, the first stalled ones and the latest successes.
 const FOLDED_ROWS_PER_STATE: usize = 3;
 
 /// What only the record of a detached job knows.
@@ -178,7 +179,8 @@ impl JobRow<'_> {
 
     /// The text under each of [`HEADINGS`], which is empty if there is nothing to show.
     ///
-    /// With `differences`, which are for terminals, COMMAND shows those and NAME the command of an unnamed job.
+    /// COMMAND normally shows the command of an unnamed job. On terminals, that moves to NAME, and COMMAND shows the
+    /// job's entry in `differences`: the words that tell it from similar jobs, such as `--lr 0.1`.
     fn cells(self, show_user: bool, differences: Option<&BTreeMap<JobId, String>>) -> [String; HEADINGS.len()] {
         let job = self.summary;
         let mut command =
@@ -389,7 +391,7 @@ pub fn format_totals(totals: &[UserTotals<'_>], style: ColourStyle) -> String {
     format_nonempty_columns(headings, totals.iter().map(cells).collect(), alignment, style)
 }
 
-/// Says what is missing from `list`, one sentence per cause. That about hidden names is the first.
+/// Says what is missing from `list`, one sentence per cause. The notice about hidden names comes first.
 #[must_use]
 pub fn notices(list: &JobList, domain: CommonDomain<'_>) -> Vec<String> {
     let names = |hosts: &[HostName]| {

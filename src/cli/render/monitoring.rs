@@ -46,8 +46,8 @@ pub struct HostCountCheck {
 }
 
 impl HostCountCheck {
-    /// Counts live hosts among the known ones. A twentieth may be down, and in a small network one down host is only a
-    /// warning.
+    /// Counts live hosts among the known ones. Below 95% (rounded up) is a warning, and below 90% (rounded down) is
+    /// critical. Of five hosts, one that is down is thus a warning, and two are critical.
     #[must_use]
     pub fn for_liveness(count: usize, total: usize) -> Self {
         Self {
@@ -59,7 +59,8 @@ impl HostCountCheck {
         }
     }
 
-    /// Counts live hosts, of which up to `max_down` may be missing. More are a warning, or critical as usual.
+    /// Counts live hosts, of which up to `max_down` may be missing. More are a warning, or critical if fewer than 90%
+    /// are live.
     #[must_use]
     pub fn for_down_host_limit(count: usize, total: usize, max_down: usize) -> Self {
         let default_check = Self::for_liveness(count, total);
@@ -128,7 +129,7 @@ pub fn format_status_line(
     text: &str,
     perf_data: Option<&str>,
 ) -> String {
-    // This character starts the performance data.
+    // A `|` in the text would start the performance data.
     let text = escape_to_one_line(text).replace('|', "/");
     match format {
         MonitoringFormat::Nagios => {

@@ -1,4 +1,6 @@
-//! Tells jobs with the same title apart by the words in which their commands differ.
+//! Tells jobs with the same title apart by the words in which their commands differ. Such a group is a *sweep*.
+//!
+//! For `train --lr 0.1 data` and `train --lr 0.2 data`, the job list shows `--lr 0.1` and `--lr 0.2`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +10,7 @@ use crate::model::job::JobId;
 /// Longer differences are shortened, unless that would make some of them equal.
 const DIFFERENCE_CHARS_MAX: usize = 40;
 
-/// The limit in that case. Longer differences lose their middle.
+/// The limit if the first one would make some differences equal. Longer differences lose their middle.
 const AMBIGUOUS_CHARS_MAX: usize = 60;
 
 /// The limit if some differ only in that middle, as in a grid of several parameters.
@@ -31,7 +33,8 @@ pub(crate) fn differences(jobs: impl Iterator<Item = (JobId, String, String)>) -
     parts.filter(|(_, part)| !part.is_empty()).collect()
 }
 
-/// A value keeps the option that precedes it. An ellipsis stands for the words between two that are kept.
+/// The words of each command that not all commands share. A value keeps the option that precedes it, and an ellipsis
+/// stands for shared words between two that are kept.
 fn differing_words(commands: &[String]) -> Vec<String> {
     let commands: Vec<Vec<&str>> = commands.iter().map(|command| command.split(' ').collect()).collect();
     let (leading, trailing) = shared_columns(&commands);
@@ -55,8 +58,11 @@ fn differing_words(commands: &[String]) -> Vec<String> {
     parts
 }
 
-/// Whether all commands share each of their leading words, and each of their trailing ones. The extra words of longer commands
-/// are assumed to be between the two, at the position that leaves most words shared.
+/// Splits the shortest command into leading words, which are compared from the start of each command, and trailing
+/// words, which are compared from the end. Returns for each word whether all commands share it.
+///
+/// The split leaves the most words shared: `a x z` and `a y y z` give `[true, false]` and `[true]`. `gain` is how many
+/// more words are shared if the split follows `index` than if it is at the start.
 fn shared_columns(commands: &[Vec<&str>]) -> (Vec<bool>, Vec<bool>) {
     let Some(shortest) = commands.iter().min_by_key(|words| words.len()) else { return Default::default() };
     let mut leading = Vec::new();
@@ -75,6 +81,8 @@ fn shared_columns(commands: &[Vec<&str>]) -> (Vec<bool>, Vec<bool>) {
     (leading, trailing.split_off(position))
 }
 
+/// If any difference is too long, drops most of their common prefix, and applies the first limit that keeps them
+/// distinct.
 fn shorten(parts: Vec<String>) -> Vec<String> {
     if parts.iter().all(|part| part.chars().count() <= DIFFERENCE_CHARS_MAX) {
         return parts;

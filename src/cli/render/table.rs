@@ -260,7 +260,8 @@ fn format_gpu_counts(host: &HostView) -> String {
     }
 }
 
-/// The state. A live host is shown as drained, as having a problem, or as a collector, which is never eligible.
+/// The state. For a live host, `drained` takes precedence over its worst problem, and that over `collector` or `up`. A
+/// collector accepts no work anyway, so it is never shown as drained.
 fn state_cell(host: &HostView) -> Cell {
     let emphasis = match host.state {
         HostState::Fresh => Emphasis::Plain,
