@@ -97,7 +97,7 @@ const HELP_SUBCOMMAND: &str = "help";
 /// A normalised command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Invocation {
-    /// The name.
+    /// The name under which the executable was run.
     pub program: Program,
     /// The arguments, including an implied subcommand.
     pub arguments: Vec<OsString>,
@@ -115,6 +115,7 @@ impl Invocation {
         let program = Program::from_name(name);
         let mut arguments: Vec<OsString> = argv.collect();
 
+        // A leading option starts the daemon: `peermon -p 1288` means `peermon daemon -p 1288`.
         let is_option = arguments.first().is_some_and(|first| first.as_encoded_bytes().starts_with(b"-"));
         let is_help_or_version =
             arguments.len() == 1 && HELP_AND_VERSION_OPTIONS.iter().any(|option| arguments[0] == *option);
@@ -175,7 +176,8 @@ impl Invocation {
         self.program != Program::Peermon || matches!(subcommand, Some("ssh" | "mpigen"))
     }
 
-    /// Whether a valid command line would have started ssh, or exited with the status of a job.
+    /// Whether a valid command line would have started ssh, or exited with the status of a job. A usage error then
+    /// exits with 125, so that it is not mistaken for that status.
     #[must_use]
     pub fn would_exec_ssh(&self) -> bool {
         let subcommand = self.arguments.first().and_then(|first| first.to_str());

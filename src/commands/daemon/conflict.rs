@@ -12,7 +12,8 @@ use crate::os::shell;
 /// For a user who cannot read the running daemon's key.
 const OWN_NETWORK_HINT: &str = "to start a separate network, use other ports and a key from 'peermon keygen FILE': --user -p PORT -l PORT --key-file FILE";
 
-/// The error to report if a running daemon has one of the ports in `settings`.
+/// The error to report if a running daemon has one of the ports in `settings`. It asks the daemon on the requested
+/// client port, or else on the default one.
 pub(super) fn find(settings: &DaemonSettings, environment: &Environment) -> Option<Failure> {
     let daemon = match RunningDaemon::query(settings.client_port, environment) {
         Ok(daemon) => daemon,
@@ -39,6 +40,7 @@ pub(super) fn find(settings: &DaemonSettings, environment: &Environment) -> Opti
     if shares_key && matches!(settings.seeds, DefaultOrExplicitPath::Default(_)) {
         second_daemon_hint += &format!("; to connect the two, write 127.0.0.1:{port} to a seed file and add -f FILE");
     }
+    // A user who chose other ports wants a second daemon. Otherwise, they probably meant the one that is running.
     if is_gossip_port_free || (has_other_ports && shares_key) {
         return Some(Failure::new(Exit::Usage, message, second_daemon_hint));
     }

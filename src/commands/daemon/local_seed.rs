@@ -1,4 +1,6 @@
-//! Finds a seed on the same machine. A new daemon follows its choice of address, and `--detach` waits until they meet.
+//! Finds a daemon on this machine that the seed file lists by a loopback address, such as `127.0.0.1:1288`.
+//!
+//! A new daemon follows that daemon's choice of address, and `--detach` waits until the two have met.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -60,7 +62,7 @@ pub(super) fn wait_until_joined(settings: &DaemonSettings, environment: &Environ
 
 /// The ports of the other daemons that are listed as loopback seeds, if there are any.
 fn local_seed_ports(settings: &DaemonSettings) -> Option<Vec<u16>> {
-    // A pipe can be read only once, and the daemon needs it.
+    // Skip a seed file that is a pipe: it can be read only once, and the daemon needs it.
     let path = settings.seeds.path();
     if !path.is_file() {
         return None;

@@ -1,4 +1,8 @@
 //! `peermon daemon`: turns options into settings and startup errors into messages.
+//!
+//! The daemon itself is `crate::daemon`. With `--detach`, `run` is entered twice: in the user's process, which waits,
+//! and in the background process that `detach` starts. Without a system installation, the daemon is *private*: it runs
+//! as the user.
 
 pub mod args;
 mod conflict;
@@ -61,7 +65,7 @@ pub(super) fn run(args: &DaemonArgs, console: &Console) -> Result<Exit, Failure>
 
     let detached = !args.detach && detach::is_detached();
     if is_private_by_default && !detached {
-        // A running daemon must not find a new key at its next reload.
+        // Check for a running daemon before `prepare` creates a key, which that daemon would adopt at its next reload.
         if let Some(failure) = conflict::find(&settings, &environment) {
             return Err(failure);
         }

@@ -61,7 +61,8 @@ pub(super) fn run(
     Ok(Exit::Success)
 }
 
-/// A daemon that does not answer passes, so that one that hangs can be stopped.
+/// Fails if the daemon gossips on another port. A daemon that does not answer passes, so that a hung one can be
+/// stopped.
 fn check_gossip_port(socket: &Path, port: Port, environment: &Environment, console: &Console) -> Result<(), Failure> {
     let daemon = DaemonSelector::At(DaemonLocation::Socket(socket.to_owned()));
     match Client::connect(&daemon, environment).and_then(|mut client| client.status()) {

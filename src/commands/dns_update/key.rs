@@ -1,4 +1,7 @@
-//! Resolves `--key-file` and `--local-key`.
+//! Loads the TSIG key that signs DNS updates, from `--key-file`, `--local-key` or the settings.
+//!
+//! The file must belong to the user, except for BIND's session key and the key of `peermon-dns.timer`, which has its
+//! own account.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -63,13 +66,14 @@ fn owner_of(path: &Path) -> Option<u32> {
     Some(fs::symlink_metadata(path).ok()?.uid())
 }
 
-/// The timer's account, if `path` is the timer's key. No hint may give that key to another user.
+/// The timer's account, if that account owns `path` or the system's settings name it as the key. The hint for a wrong
+/// owner then names that account, because giving the file to the caller would break the timer.
 fn timer_key_owners(path: &Path, settings: &LoadedSettings) -> Option<TrustedOwners> {
     let timer = TrustedOwners::dns_timer()?;
     if owner_of(path) == Some(timer.uid) {
         return Some(timer);
     }
-    // A personal crontab can use the system's settings too.
+    // An ordinary user's own file is not the timer's, because a personal crontab can use the system's settings too.
     if privileges::current_uid() != 0 && privileges::is_owned_by_current_user(path) {
         return None;
     }

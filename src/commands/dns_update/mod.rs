@@ -1,5 +1,8 @@
 //! `peermon dns-update`: points a DNS name at the best hosts with one conditional update. A failed update changes
 //! nothing.
+//!
+//! `update` ranks the hosts, reads the name's records, and replaces them on the condition that they have not changed
+//! since. `preview` is the same for `--dry-run`.
 
 pub mod args;
 mod hints;
@@ -68,7 +71,8 @@ struct DnsUpdateOptions {
 pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
     let mut query = HostQuery::from_args(&args.choose, &args.client, console)?;
     if !matches!(query.policy(), Policy::Balanced { .. }) {
-        // Without the user counts, the fastest hosts would never leave the name.
+        // Only `balanced` weighs a fast clock against users. Under other policies, the fastest hosts would never leave
+        // the name.
         query.ignore_clocks();
     }
     query.min = query.min.or(query.settings.files.dns.min);
@@ -185,7 +189,8 @@ fn check_zone(owner: &OwnerName, dns_client: &mut DnsClient, console: &Console) 
     Ok(())
 }
 
-/// Updates the records if they differ from the selection.
+/// Updates the records if they differ from the selection. The server applies the update only if the name still has the
+/// addresses `before`. If it does not, the records are read and the hosts chosen again, for one more attempt.
 fn update_dns_records(
     options: &DnsUpdateOptions,
     policy: &Policy,

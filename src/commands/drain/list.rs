@@ -11,7 +11,8 @@ use crate::facts::{SHUTDOWN_DRAIN_AUTHOR, drain_of};
 use crate::model::HostView;
 use crate::os::clock;
 
-/// Whether `host` is drained, or is down and was drained by more than its shutdown. An expired drain does not count.
+/// Whether `host` is drained. For a host that is down, a drain does not count if it has expired or came from its
+/// shutdown.
 pub(super) fn is_listed(host: &HostView, table: &HostTable) -> bool {
     let Some(drain) = drain_of(host) else { return false };
     if host.state.is_available() {

@@ -1,4 +1,7 @@
 //! `peermon drain` and `peermon undrain`: stop and resume sending new work to hosts.
+//!
+//! `targets` separates the hosts from the reason. This host is changed through its daemon, and the others by `remote`,
+//! which runs this command there over ssh.
 
 pub mod args;
 mod list;
@@ -133,7 +136,8 @@ fn apply_drain_change(
 
     if hosts.is_empty() || !updated_hosts.is_empty() {
         match local_daemon.send_drain_request(drain_request) {
-            // The ssh login or sudo rule that covers the rest of the list probably covers this host too.
+            // If the local daemon refuses, use ssh for this host too. The login or sudo rule for the others probably
+            // covers it.
             Err(failure) if failure.exit == Exit::Refused && remote.is_some() => {
                 remote_hosts.append(&mut updated_hosts)
             }

@@ -176,6 +176,8 @@ impl SshDrainClient {
         self.port.map_or_else(|| action.to_owned(), |port| format!("{action} -p {port}"))
     }
 
+    /// The shell command that runs `peermon ACTION` on a host. For a system daemon, it uses sudo unless the login is
+    /// root.
     fn remote_command(&self, action: &str) -> String {
         let action = self.with_port(action);
         // Root must not run a copy in the user's home. Some distributions omit /usr/local/bin from sudo's PATH.

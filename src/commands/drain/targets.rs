@@ -55,7 +55,8 @@ pub(super) fn reject_unquoted_reason(hosts: &[SshHost], table: &HostTable, args:
     Err(Failure::new(Exit::Usage, format_args!("unknown host '{word}'"), hint))
 }
 
-/// Fails for `'node[1-3]' except node2`. An unknown name with a digit is probably a host that has long been off.
+/// Fails if an argument without digits is no known host, such as `except` in `'node[1-3]' except node2`. An unknown
+/// name with a digit passes, because it is probably a host that has long been off.
 pub(super) fn reject_stray_word(hosts: &[SshHost], table: &HostTable, args: &[String]) -> Result<(), Failure> {
     let words: Vec<String> = args.iter().filter(|arg| !arg.contains(is_digit)).cloned().collect();
     let Some(word) = find_stray_word(hosts, table, &words) else { return Ok(()) };
@@ -63,7 +64,8 @@ pub(super) fn reject_stray_word(hosts: &[SshHost], table: &HostTable, args: &[St
     Err(Failure::new(Exit::Usage, message, unknown_host_hint(&word, table)))
 }
 
-/// A host that is a whole argument, and neither is nor resembles a known one.
+/// The first of `hosts` that is probably an ordinary word: it is a whole argument, and neither is nor resembles a known
+/// host.
 fn find_stray_word(hosts: &[SshHost], table: &HostTable, args: &[String]) -> Option<String> {
     let names = short_names(table);
     let is_argument = |host: &String| {
@@ -73,7 +75,7 @@ fn find_stray_word(hosts: &[SshHost], table: &HostTable, args: &[String]) -> Opt
     words.find(|word| find_host(word, table).is_none() && !resembles_host(word, &names))
 }
 
-/// The row of `[USER@]HOST`. A host that changed its address also has an outdated row for a while.
+/// The row of `[USER@]HOST`. A live row is preferred, because a host that changed its address has an outdated one too.
 pub(super) fn find_host<'a>(target: &str, table: &'a HostTable) -> Option<&'a HostView> {
     let pattern = target.rsplit('@').next()?.parse::<HostPattern>().ok()?;
     let rows = table.hosts.iter().filter(|host| pattern.matches(host));
@@ -166,6 +168,8 @@ fn short_names(table: &HostTable) -> Vec<&str> {
     table.hosts.iter().map(|host| host.name.short()).collect()
 }
 
+/// Whether `text` looks like hosts, such as `node[1-3]`, `a1,b2`, `node1/node2` or `gpu*`. Text with spaces does only
+/// if all its entries resemble hosts.
 fn is_host_list(text: &str, names: &[&str]) -> bool {
     let entries = hostlist::expand(text).unwrap_or_else(|_| vec![text.to_owned()]);
     if text.replace(", ", ",").contains(char::is_whitespace) {

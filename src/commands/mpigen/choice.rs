@@ -1,4 +1,4 @@
-//! Chooses the hosts of a host file, and warns if the job does not fit on them.
+//! Chooses the hosts of a host file, and warns if the job does not fit on them. A *slot* is one process of the job.
 
 use std::collections::BTreeMap;
 
@@ -38,12 +38,14 @@ impl Job {
         }
     }
 
+    /// Whether a host may contribute only some of its cores, as with `-s cores -x`.
     fn may_split_hosts(&self) -> bool {
         self.slots == SlotsPerHost::PerCore && !matches!(self.request, SlotRequest::Hosts(_))
     }
 
+    /// Whether hosts are chosen by how well the slots fit on their idle cores, instead of by rank alone.
     pub fn is_fitted(&self, query: &HostQuery) -> bool {
-        // torchrun gives every host the slots of the smallest, so a part of a host would miss the total.
+        // torchrun gives every host as many slots as the smallest has, so using part of one host would shrink them all.
         if self.format.traits().needs_equal_slots && self.may_split_hosts() {
             return false;
         }
@@ -64,6 +66,8 @@ impl Job {
         if self.is_fitted(query) {
             let assignment = fit_slots(&ranking.eligible, self.request, self.slots, &refusing);
             move_to_front(&assignment, ranking);
+            // For a total of CPUs in equal slots, fitting only orders the hosts, and the slots are assigned again
+            // below.
             if !self.format.traits().needs_equal_slots || self.host_count().is_some() {
                 return assignment;
             }
@@ -88,7 +92,7 @@ fn move_to_front(assignment: &SlotAssignment<'_>, ranking: &mut Ranking<'_>) {
     ranking.eligible.sort_by_cached_key(|ranked| positions.get(&ranked.host.id).copied().unwrap_or(usize::MAX));
 }
 
-/// Launchers start the ranks of their own host without a login.
+/// The hosts that recently refused the user's login. This host is omitted, because `mpirun` needs no login here.
 fn refusing_hosts(query: &HostQuery, table: &HostTable) -> Vec<NodeId> {
     let mut hosts = refusals::refusing_hosts(&query.settings.environment);
     hosts.retain(|host| *host != table.own);

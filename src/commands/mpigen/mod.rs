@@ -1,4 +1,7 @@
 //! `peermon mpigen` and `autoMPIgen`: write a host file of the best hosts. After any failure the old file is unchanged.
+//!
+//! `run` lists the steps. The *launcher* is the program that reads the file, such as `mpirun`, and a host's *slots* are
+//! the number of processes that it may start there.
 
 pub mod args;
 mod choice;

@@ -145,7 +145,7 @@ pub(super) fn prepare_logins(
     logins.warn_about_differences(&substitutes, console);
 }
 
-/// Records the keys that a later host file with any of `hosts` will need.
+/// Records the known ssh keys of `hosts` under the addresses or short names that a later host file would use for them.
 pub(in crate::commands) fn share_host_keys(
     hosts: &[&HostView],
     table: &HostTable,
@@ -161,7 +161,9 @@ pub(in crate::commands) fn share_host_keys(
     logins.share_keys(&substitutes.collect::<Vec<_>>(), Path::new(""), console)
 }
 
-/// `None` if the launcher uses the host's name. A loopback address is another machine's on each host that shares the home.
+/// Pairs the host's name with the address or short name that the launcher passes to ssh instead, which needs the same
+/// host key. Returns `None` if the name itself is used. It does so for a loopback address too, which means a different
+/// machine on each host that shares `known_hosts`.
 fn substitute<'a>(host: &'a HostView, entry: &str, format: HostfileFormat) -> Option<Substitute<'a>> {
     let destination = host_naming::normalized_name(entry, format);
     if destination == host.name.as_str() || host.address.is_loopback() {

@@ -27,7 +27,7 @@ pub(super) fn run(filter: &Filter, args: &QueryArgs, console: &Console) -> Resul
     }
 }
 
-/// Outlasts a restart of the daemon.
+/// Polls until this host matches. Errors are ignored until `limit`, so that the wait outlasts a restart of the daemon.
 fn wait_for_match(query: &HostQuery, limit: Option<WaitTime>) -> Result<Exit, Failure> {
     let started = clock::now();
     loop {

@@ -109,7 +109,7 @@ impl HostListing {
 
     fn render(&self, reply: HostTableReply) -> RenderedOutput {
         let HostTableReply { mut table, mut warnings, .. } = reply;
-        // The history has no addresses to print.
+        // Add the down hosts that only the history knows, except with `-I`, because their addresses may be unknown.
         if self.include_unavailable && !self.only_self && self.naming == HostNamingMode::Names {
             down_hosts::append_expired_hosts(&self.query, &mut table);
         }

@@ -1,4 +1,5 @@
-//! `peermon query`: prints the local daemon's host table.
+//! `peermon query`: prints the local daemon's host table. `mode` decides from the options which submodule does the
+//! work.
 
 pub mod args;
 mod check;

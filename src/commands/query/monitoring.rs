@@ -20,7 +20,8 @@ pub(crate) fn run(format: MonitoringFormat, args: &QueryArgs, console: &Console)
     });
     console.print(&text)?;
 
-    // Nagios plugins have their own exit codes. A Checkmk local check reports its state in the output line.
+    // Nagios expects 1 for WARNING, 2 for CRITICAL and 3 for UNKNOWN, so these variants stand only for their numbers. A
+    // Checkmk local check reports its state in the output line.
     Ok(match (format, state) {
         (MonitoringFormat::Checkmk, _) | (_, MonitoringState::Ok) => Exit::Success,
         (MonitoringFormat::Nagios, MonitoringState::Warning) => Exit::Failed,
@@ -91,7 +92,7 @@ fn evaluate_cluster_health(
     Ok((state, hosts.format_line(format, state, &down_host_names, &problems)))
 }
 
-/// A host that has changed its address can have several rows.
+/// The names of the missing hosts, each once. A host that has changed its address can have several rows.
 fn down_host_names(table: &HostTable) -> Vec<&str> {
     let missing = table.hosts.iter().filter(|host| attention::is_missing(host, table));
     let names: BTreeSet<&str> = missing.map(|host| host.name.as_str()).collect();

@@ -11,7 +11,7 @@ use crate::launch::ssh::command::SshCommand;
 
 pub(super) struct SessionGpus {
     pub devices: SelectedGpus,
-    /// `None` with `--print`, which reserves nothing.
+    /// Describes the reservation, which the remote command renews. `None` with `--print`, which reserves nothing.
     pub ticket: Option<ReservationTicket>,
 }
 

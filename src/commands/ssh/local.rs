@@ -1,4 +1,6 @@
-//! The shell or command of `smarterSSH` when the best host is this one.
+//! Runs the shell or command of `smarterSSH` without ssh, when the best host is this one.
+//!
+//! `run` starts the internal command `peermon hold login`, which becomes the shell in `exec_shell`.
 
 use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
@@ -53,6 +55,8 @@ fn caller_variable(line: &str) -> Option<(String, OsString)> {
     Some((name.to_owned(), env::var_os(name)?))
 }
 
+/// Relays the command's streams as ssh would, and returns its exit code. A fatal signal goes to its process group
+/// first, and then ends this process.
 fn run_through_pipes(command: &mut Command) -> io::Result<i32> {
     let ending_signals = [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT];
     let mut signals =

@@ -1,4 +1,7 @@
 //! `peermon ssh` and `smarterSSH`: choose the best host and execute ssh.
+//!
+//! `log_in` lists the steps, most of which the `Launcher` performs. A login with `--wait` or `--gpu` goes through
+//! `reserved` instead. Both end in `execute`.
 
 pub mod args;
 mod gpus;
@@ -65,6 +68,8 @@ fn log_in(args: &SshArgs, launcher: &Launcher<'_>, console: &Console) -> Result<
     let mut ranking = launcher.query().rank(&table);
     launcher.adjust_ranking(&mut ranking, true, |_| {});
     launcher.demote_refusing_hosts(&mut ranking, true);
+    // The daemon may choose among the best, so that simultaneous logins spread out. It then counts this one as load
+    // there.
     let counted_host = launcher.spread_burst(&table, &mut ranking);
     let has_other_host = ranking.eligible.len() > 1 || !launcher.busy_hosts(&table, &ranking).is_empty();
 
@@ -85,7 +90,8 @@ fn execute(
     let console = launcher.console();
     let environment = &launcher.query().settings.environment;
     let is_watched = args.verbose || console.is_stderr_terminal();
-    // Without a terminal, a shell shows no prompt that would name the host. With -T, a script expects that.
+    // Name the host to a watching user, and for a shell without a terminal, which shows no prompt. With -T, a script
+    // expects silence.
     let should_name_host =
         is_watched || args.command.is_empty() && starts_command_or_shell(args) && !args.ssh.no_terminal;
 

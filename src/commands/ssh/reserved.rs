@@ -1,4 +1,4 @@
-//! A login with `--wait` or `--gpu`, which needs a host's grant.
+//! A login with `--wait` or `--gpu`. It needs a *grant*: a host's acceptance of the request, which reserves any GPUs.
 
 use std::io::{self, IsTerminal};
 
@@ -21,6 +21,8 @@ pub(super) fn log_in(args: &SshArgs, launcher: &Launcher<'_>, console: &Console)
         console.warn("without a remote command or shell, the GPUs are reserved for only 30 seconds");
     }
 
+    // Without a command or shell, as with `ssh -N`, nothing renews the grant. It is then treated like that of a host
+    // listing.
     let purpose = if starts_command_or_shell(args) { ReservationPurpose::Session } else { ReservationPurpose::Listing };
     let mut requester = ReservationRequester::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), purpose);
     if args.command.is_empty() || io::stdin().is_terminal() {
@@ -31,6 +33,7 @@ pub(super) fn log_in(args: &SshArgs, launcher: &Launcher<'_>, console: &Console)
     let Connection { host, grant, ssh, .. } = attempts.connect(launcher, &mut requester, |_| Ok(()))?.remove(0);
     let has_other_host = attempts.policy.may_decline(clock::now(), host.id, &attempts.possible_hosts(), 1);
 
+    // The ticket describes the grant to the remote command, which renews it until the session ends.
     let mut gpus = None;
     if let Some(devices) = grant.and_then(|grant| SelectedGpus::new(&host, grant.gpu_mask, args.gpu_uuid)) {
         let daemon = DaemonLocator::new(host.id, &launcher.query().daemon);

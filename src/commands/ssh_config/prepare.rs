@@ -138,6 +138,8 @@ fn select_hosts<'t>(query: &HostQuery, table: &'t HostTable, console: &Console) 
     Ok(up)
 }
 
+/// Tries an unattended login, and explains a failure. A forwarded agent is used only if the login is denied without it,
+/// because jobs that start after the user disconnects will not have it.
 fn check_login(login: &LoginSettings, host: &HostView, agent: SshAgentState) -> io::Result<LoginCheckResult> {
     let ssh = SshCommand::for_route(login, &Route::resolve(login, host));
     let is_agent_forwarded = agent == SshAgentState::Forwarded;

@@ -1,4 +1,4 @@
-//! Offers the crontab line that resumes this host's queue after a reboot.
+//! Offers the crontab line that resumes the user's queue of detached jobs after a reboot, by running `peermon jobs`.
 
 use std::env;
 use std::io::{self, ErrorKind, IsTerminal};
@@ -63,7 +63,7 @@ fn missing_line(needs_logins: bool) -> Result<Option<String>, String> {
     if let Ok(directory) = env::var("XDG_STATE_HOME") {
         line += &format!("XDG_STATE_HOME={} ", shell::quote(&directory));
     }
-    // Unlike the table, the JSON list does not count as showing the results to the user.
+    // The line uses `--json`, because the table would mark finished jobs as seen by the user.
     let program = peermon_executable().ok_or("the path of this program is unknown")?;
     line += &format!("{} jobs --json >/dev/null", shell::quote_path(&program));
 
