@@ -79,7 +79,7 @@ pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interv
         updates.try_iter().for_each(|update| app.update(update));
         app.terminal.0.draw(|frame| app.screen.draw(clock::now(), frame.area(), frame.buffer_mut()))?;
 
-        // Drawing decides whether the selected host has a pane.
+        // Check the needs after drawing, which decides whether the selected host has a pane whose data must be fetched.
         if should_refresh || Needs::of(&app.screen) != needs {
             needs = Needs::of(&app.screen);
             let _ = refresh_sender.send(needs.clone());
@@ -175,6 +175,7 @@ fn start_polling(
 
     threads::spawn_named("poll", move || {
         while sender.send(fetch(&needs)).is_ok() {
+            // Wait for the interval or a refresh request. Of several requests, only the latest matters.
             needs = requests.recv_timeout(interval).into_iter().chain(requests.try_iter()).last().unwrap_or(needs);
         }
     })?;

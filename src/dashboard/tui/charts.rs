@@ -123,6 +123,9 @@ impl Metric {
     }
 
     /// The highest sample in each column of dots. A gap has no point, so it differs from zero.
+    ///
+    /// Columns and steps are counted back from now. With 120 steps in 40 columns, column 0 is the rightmost and covers
+    /// steps 0 to 2. The newest `missing_steps` are after the end of the series.
     fn points(&self, span: &HistorySpan, seconds: u64, column_count: u64) -> Vec<(f64, f64)> {
         let Some(series) = span.figures.iter().find(|series| series.figure == self.figure) else { return Vec::new() };
         let step_seconds = u64::from(span.step_seconds.max(1));

@@ -35,7 +35,7 @@ impl<'a> GpuBars<'a> {
     }
 
     pub fn heading(&self) -> String {
-        // The values are wider than either heading, so the longer one takes up padding.
+        // Rename MEMORY without moving any column. Its values are wider than the heading, so there are spaces to use.
         let heading = self.heading.replace("    MEMORY", "  MEM USED");
         self.insert_bars(&heading, |_, width| Line::raw(" ".repeat(width))).to_string()
     }

@@ -16,10 +16,10 @@ use crate::cli::render::{gpus, units};
 use crate::facts::{GpuState, Severity};
 use crate::model::HostView;
 
-/// A lower window has only a line of totals.
+/// A window with fewer rows shows only a line of totals.
 const FRAMED_WINDOW_HEIGHT_MIN: u16 = 14;
 
-/// In a lower window, the problems are written on the frame.
+/// In a window with fewer rows, the problems are written on the frame.
 const ROOMY_WINDOW_HEIGHT_MIN: u16 = 30;
 
 /// A narrower gauge has no room for its capacity.
@@ -36,7 +36,7 @@ struct Amount {
 }
 
 impl Amount {
-    /// An overloaded host cannot use the CPUs of another.
+    /// Adds one host. Its use is capped at its total, because an overloaded host cannot use the CPUs of another.
     fn add(&mut self, used: f64, total: f64) {
         self.used += used.min(total);
         self.total += total;

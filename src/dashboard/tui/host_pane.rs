@@ -1,4 +1,5 @@
-//! The panels of one host, below the table or above its details: its warnings, charts, consumers and GPUs.
+//! The panels of one host, below the table or above its details: its warnings, charts, GPUs and consumers (the programs
+//! that use most CPU or memory).
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::{Constraint, Layout, Rect};

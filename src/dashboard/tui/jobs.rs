@@ -23,7 +23,7 @@ const SCREEN_TO_TOTALS_HEIGHT_RATIO: usize = 3;
 /// The columns by which Left and Right move the jobs.
 const HORIZONTAL_SCROLL_STEP: usize = 20;
 
-/// The edge of the window hides a column of which it would show at most this much.
+/// A table column that the window's edge cuts off is hidden if at most this many of its characters would show.
 const PARTIAL_COLUMN_WIDTH_MAX: usize = 10;
 
 /// Aligns a reason with the name of its job.
@@ -45,7 +45,7 @@ pub(crate) struct JobsView {
     /// The typed filter, the number of host filters and the width for which the text was made.
     last_rendered_filters: Option<(String, usize, usize)>,
     first_row: usize,
-    /// Until then, the view keeps the first waiting job in sight.
+    /// Until the user scrolls, the view keeps the first waiting job in sight.
     has_scrolled: bool,
     first_column: usize,
     page_height: usize,
@@ -195,7 +195,7 @@ impl JobsView {
         self.table_width = widest_line(&self.jobs);
     }
 
-    /// Gives the text of the last column lines of its own.
+    /// Moves each job's REASON to indented lines below it, for a table that is wider than the window.
     fn move_reasons_below_jobs(&mut self, width: usize) {
         let Some(heading) = self.jobs.first().and_then(|heading| heading.strip_suffix("REASON")) else { return };
         let mut lines = vec![heading.trim_end().to_owned()];

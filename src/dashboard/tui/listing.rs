@@ -1,4 +1,7 @@
-//! Filters, sorts and groups the rows, and tracks the selection.
+//! Filters, sorts and groups the rows of `peermon top`, and tracks the selection.
+//!
+//! Rows move at each refresh, so the cursor follows a host instead of a position. It prefers the row that the user
+//! chose. If that is not listed, it stays with the row that it is on, or else goes to the first.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -254,7 +257,8 @@ impl Listing {
         }
     }
 
-    /// Moves the cursor to `row`, skipping a group heading.
+    /// Moves the cursor to `row`. A group heading is skipped in the direction of travel, or downwards if it is the
+    /// first row.
     fn move_cursor(&mut self, row: usize) {
         let row = row.min(self.rows.len().saturating_sub(1));
         self.cursor = match self.rows.get(row) {

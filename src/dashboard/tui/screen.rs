@@ -91,7 +91,7 @@ pub(crate) struct Screen {
     pub status_message: String,
     is_readonly: bool,
     mode: InputMode,
-    /// These may still be those of a host that was selected earlier.
+    /// The history and notes that were last fetched. They may belong to a host that was selected earlier.
     pub(super) extras: Option<HostExtras>,
     /// Whether the table last left room for the selected host.
     has_host_pane: bool,
@@ -138,7 +138,7 @@ impl Screen {
         }
     }
 
-    /// What has been fetched for that host.
+    /// The history and notes of the focused host, once they have been fetched.
     pub(super) fn focused_extras(&self) -> Option<&HostExtras> {
         self.extras.as_ref().filter(|extras| Some(&extras.name) == self.focused_host())
     }
@@ -160,6 +160,7 @@ impl Screen {
             (code, _) => code,
         };
 
+        // Taking the mode returns to the table, so an arm that keeps a prompt or the pager open must set it again.
         match (std::mem::take(&mut self.mode), code) {
             (InputMode::Table, _) => return self.handle_table_key(code),
             (InputMode::Filter, KeyCode::Esc) => self.listing.set_search(String::new()),
@@ -210,7 +211,7 @@ impl Screen {
                 self.listing.set_view(if key == KeyCode::Tab { next } else { next.next() });
                 return EventLoopAction::Refresh;
             }
-            // The other characters act on hosts.
+            // The other character keys act on hosts, so the jobs view only passes them to its scrolling.
             KeyCode::Char(char) if self.listing.view == View::Jobs && !"?hrq".contains(char) => self.scroll(key),
             KeyCode::Char('L') if self.listing.labels().is_empty() => {
                 self.status_message = "no host has labels".to_owned()

@@ -1,4 +1,4 @@
-//! Lays out and draws the table.
+//! Lays out and draws the host and GPU tables of `peermon top`.
 
 use std::ops::Range;
 
@@ -143,7 +143,8 @@ pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, Range<usi
         BAR_WIDTH
     };
 
-    // Most important first.
+    // Each entry is a column, its width and whether it is wanted. They get room in this order, and one that does not
+    // fit is skipped.
     let candidates = [
         (Column::Name, longest_name_len.clamp(NAME_WIDTH_MIN, NAME_WIDTH_MAX), true),
         (Column::State, 9, true),

@@ -80,7 +80,8 @@ impl AccessPolicy {
         Ok(())
     }
 
-    /// Prevents DNS rebinding: a foreign page whose name now resolves to this host still sends its own name.
+    /// Whether `host` is a name or address of this server. This check prevents DNS rebinding, because a foreign page
+    /// whose name resolves to this host still sends its own name.
     fn is_local_name(&self, host: &str) -> bool {
         match host.trim_matches(['[', ']']).parse::<IpAddr>() {
             Ok(address) => address.is_loopback() || addresses::is_bindable(address),

@@ -62,6 +62,7 @@ impl JobSource {
         let rows = rows(&list);
         let mut notices = jobs::notices(&list, CommonDomain::default());
         if list.hides_names && !show_users {
+            // The first notice is the one about hidden names.
             notices[0] = "this server hides the names of users and jobs (see peermon serve --people)".to_owned();
         }
 

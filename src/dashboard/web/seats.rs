@@ -1,4 +1,4 @@
-//! The seat plan of `--seats`.
+//! Parses the seat plan of `peermon serve --seats`, from which the dashboard draws a map of each room.
 
 use serde::Serialize;
 

@@ -92,7 +92,8 @@ impl DataSource {
         Ok(snapshot)
     }
 
-    /// Gives the daemon's own `host` the consumers that this process can see. Returns them instead if it sees only its user's.
+    /// Replaces the heaviest processes of the daemon's own `host` with those that this process can see, which have
+    /// names. If it sees only its user's and the daemon sees all, `host` is unchanged and the user's are returned.
     pub(super) fn name_local_consumers(&mut self, host: &mut HostView) -> Result<Option<Consumers>, String> {
         let mut reply = self.query.fetch_host_table().map_err(|failure| failure.message)?;
         self.local_consumers.replace_published(host, &mut reply.client)
