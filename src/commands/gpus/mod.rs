@@ -11,9 +11,10 @@ use crate::cli::job_list::OwnGpuCache;
 use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::render::names::HostNamingMode;
+use crate::client::HostTable;
 use crate::facts::{GpuState, Gpus, gpu_inventory};
 use crate::model::parse::hostlist::{HostList, natural_order};
-use crate::model::{HistoryPeriod, HostState, HostView};
+use crate::model::{HostState, HostView};
 use args::GpusArgs;
 
 /// Prints the GPUs of the selected hosts.
@@ -62,8 +63,7 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
     })?;
 
     if !args.free {
-        hosts.retain(|host| host.state != HostState::Suspect && is_down(host, &table));
-        report_down_gpu_hosts(&hosts, CommonDomain::of(&table.hosts), &query, console);
+        report_down_hosts(&hosts, &table, console);
     }
 
     if rows.is_empty() {
@@ -75,22 +75,15 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
     Ok(Exit::Success)
 }
 
-/// Names those of `down_hosts` that have GPUs, by their last readings or else by the history.
-fn report_down_gpu_hosts(down_hosts: &[&HostView], domain: CommonDomain<'_>, query: &HostQuery, console: &Console) {
-    let mut recorded_hosts = Vec::new();
-    if down_hosts.iter().any(|host| host.lacks_readings())
-        && let Ok(summary) = query.fetch_summary(HistoryPeriod::last(HistoryPeriod::DOWN_HOST_SECONDS))
-    {
-        recorded_hosts = summary.hosts;
-    }
+/// Names those of `hosts` that are down and have GPUs, or may have some because their readings are lost.
+fn report_down_hosts(hosts: &[&HostView], table: &HostTable, console: &Console) {
+    let down_hosts = hosts.iter().filter(|host| host.state != HostState::Suspect && is_down(host, table));
+    let gpu_hosts = down_hosts
+        .filter(|host| host.lacks_readings() || Gpus::from_host(host).is_some_and(|gpus| !gpus.list.is_empty()));
 
-    let gpu_hosts = down_hosts.iter().filter(|host| match Gpus::from_host(host) {
-        Some(gpus) => !gpus.list.is_empty(),
-        None => recorded_hosts.iter().any(|known| known.name == host.name && known.usage.capacity.gpus.is_some()),
-    });
-    let names = domain.fold(gpu_hosts.map(|host| host.name.as_str()));
+    let names = CommonDomain::of(&table.hosts).fold(gpu_hosts.map(|host| host.name.as_str()));
     if !names.is_empty() {
-        console.info(format_args!("down, so their GPUs are not listed: {names}"));
+        console.info(format_args!("down, so any GPUs are not listed: {names}"));
     }
 }
 

@@ -108,10 +108,7 @@ fn gpus_names_the_servers_that_are_down() {
     for daemon in [department::daemon(), department::restarted_daemon()] {
         let outcome = run(&daemon, "gpus").expect_success();
         assert_eq!(outcome.stdout.lines().count(), 5, "{outcome:?}");
-        assert!(
-            line_with(&outcome.stderr, "down").contains("gpu-[3-4]") && !outcome.stderr.contains("lab-"),
-            "{outcome:?}"
-        );
+        assert!(line_with(&outcome.stderr, "down").contains("gpu-[3-4]"), "{outcome:?}");
 
         for name in ["gpu-3", "gpu-4"] {
             let outcome = run(&daemon, &format!("gpus {name}"));
@@ -119,6 +116,9 @@ fn gpus_names_the_servers_that_are_down() {
         }
         assert_eq!(run(&daemon, "gpus --free").expect_success().stderr, "");
     }
+
+    // Its last readings show that oak has no GPUs.
+    assert!(!run(&department::daemon(), "gpus").stderr.contains("oak"));
 }
 
 #[test]
@@ -140,7 +140,8 @@ fn unknown_versions_do_not_fail_upgrade_check() {
 #[test]
 fn other_listings_succeed() {
     let daemon = department::daemon();
-    for command in ["events --since 4d", "history yew --since 7d", "history --all", "inventory --list", "jobs --all"] {
+    for command in ["events --since 4d", "history gpu-3", "history --all --since 1h", "inventory --list", "jobs --all"]
+    {
         run(&daemon, command).expect_success();
     }
 }

@@ -31,7 +31,7 @@ fn login_to_a_down_host_says_so() {
 #[test]
 fn down_hosts_are_known_by_name() {
     for daemon in [department::daemon(), department::restarted_daemon()] {
-        for command in ["show", "jobs --host", "drain --list", "history --since 7d"] {
+        for command in ["show", "jobs --host", "drain --list"] {
             for name in DOWN_HOSTS {
                 run(&daemon, &format!("{command} {name}")).expect_success();
             }
