@@ -1,5 +1,5 @@
-//! Builds the shell commands that hints suggest for starting, restarting and connecting this host's daemons. None is
-//! run here. A private daemon runs under a user's account, and a collector is a daemon that accepts no work.
+//! Builds the shell commands that hints suggest for starting, restarting and connecting this host's daemons.
+//! A private daemon runs under a user's account, and a collector is a daemon that accepts no work.
 
 use std::ffi::OsStr;
 use std::path::Path;

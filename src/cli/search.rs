@@ -13,8 +13,8 @@ const FILTER_CHARS_MAX: usize = 500;
 /// Text with one of these is always an expression.
 const FILTER_OPERATORS: [char; 7] = ['<', '>', '=', '!', '&', '|', '('];
 
-/// Whether each host of `table` matches `text`, or a one-line error. Text without an operator is first searched for
-/// literally. If no host has it, it is tried as an expression, and then as a host list.
+/// Whether each host of `table` matches `text`, or a one-line error. Text without an operator is first matched against
+/// names, states and the like. If no host matches, it is tried as an expression, and then as a host list.
 pub(crate) fn match_hosts_to_search(text: &str, table: &HostTable, show_users: bool) -> Result<Vec<bool>, String> {
     let text = text.trim();
     if text.chars().count() > FILTER_CHARS_MAX {

@@ -10,7 +10,7 @@ use crate::model::job::JobId;
 /// Longer differences are shortened, unless that would make some of them equal.
 const DIFFERENCE_CHARS_MAX: usize = 40;
 
-/// The limit if the first one would make some differences equal. Longer differences lose their middle.
+/// The limit if `DIFFERENCE_CHARS_MAX` would make some differences equal. Longer differences lose their middle.
 const AMBIGUOUS_CHARS_MAX: usize = 60;
 
 /// The limit if some differ only in that middle, as in a grid of several parameters.
