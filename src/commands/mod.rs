@@ -88,8 +88,8 @@ pub fn main() -> ExitCode {
         Ok(exit) => exit.into(),
         Err(failure) => {
             console.print_failure(&failure);
-            // A daemon that fails to start delays its exit, so that its service manager does not restart it in a tight
-            // loop.
+            // A daemon that fails to start for the same reason as last time delays its exit, so that its service
+            // manager does not restart it in a tight loop.
             if let Some(start_failure_counter) = start_failure_counter {
                 thread::sleep(start_failure_counter.record_failure(&failure.message));
             }

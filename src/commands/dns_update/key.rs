@@ -1,7 +1,7 @@
 //! Loads the TSIG key that signs DNS updates, from `--key-file`, `--local-key` or the settings.
 //!
-//! The file must belong to the user, except for BIND's session key and the key of `peermon-dns.timer`, which has its
-//! own account.
+//! The file must belong to the user, except for the key of `peermon-dns.timer`, which has its own account. Root may
+//! also use BIND's session key.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

@@ -2,7 +2,7 @@
 //! nothing.
 //!
 //! `update` ranks the hosts, reads the name's records, and replaces them on the condition that they have not changed
-//! since. `preview` is the same for `--dry-run`.
+//! since.
 
 pub mod args;
 mod hints;
@@ -71,8 +71,8 @@ struct DnsUpdateOptions {
 pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
     let mut query = HostQuery::from_args(&args.choose, &args.client, console)?;
     if !matches!(query.policy(), Policy::Balanced { .. }) {
-        // Only `balanced` weighs a fast clock against users. Under other policies, the fastest hosts would never leave
-        // the name.
+        // Only `balanced` weighs a fast clock against users. Under `cpu`, the name would always point at the fastest
+        // hosts.
         query.ignore_clocks();
     }
     query.min = query.min.or(query.settings.files.dns.min);

@@ -55,8 +55,8 @@ pub(super) fn reject_unquoted_reason(hosts: &[SshHost], table: &HostTable, args:
     Err(Failure::new(Exit::Usage, format_args!("unknown host '{word}'"), hint))
 }
 
-/// Fails if an argument without digits is no known host, such as `except` in `'node[1-3]' except node2`. An unknown
-/// name with a digit passes, because it is probably a host that has long been off.
+/// Fails if an argument without digits resembles no known host, such as `except` in `'node[1-3]' except node2`. An
+/// unknown name with a digit passes, because it is probably a host that has long been off.
 pub(super) fn reject_stray_word(hosts: &[SshHost], table: &HostTable, args: &[String]) -> Result<(), Failure> {
     let words: Vec<String> = args.iter().filter(|arg| !arg.contains(is_digit)).cloned().collect();
     let Some(word) = find_stray_word(hosts, table, &words) else { return Ok(()) };

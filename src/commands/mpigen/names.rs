@@ -162,8 +162,8 @@ pub(in crate::commands) fn share_host_keys(
 }
 
 /// Pairs the host's name with the address or short name that the launcher passes to ssh instead, which needs the same
-/// host key. Returns `None` if the name itself is used. It does so for a loopback address too, which means a different
-/// machine on each host that shares `known_hosts`.
+/// host key. Returns `None` if the name itself is used, or if the host has a loopback address, which means a
+/// different machine on each host that shares `known_hosts`.
 fn substitute<'a>(host: &'a HostView, entry: &str, format: HostfileFormat) -> Option<Substitute<'a>> {
     let destination = host_naming::normalized_name(entry, format);
     if destination == host.name.as_str() || host.address.is_loopback() {

@@ -1,5 +1,4 @@
-//! `peermon query`: prints the local daemon's host table. `mode` decides from the options which submodule does the
-//! work.
+//! `peermon query`: prints the local daemon's host table.
 
 pub mod args;
 mod check;

@@ -68,8 +68,8 @@ fn log_in(args: &SshArgs, launcher: &Launcher<'_>, console: &Console) -> Result<
     let mut ranking = launcher.query().rank(&table);
     launcher.adjust_ranking(&mut ranking, true, |_| {});
     launcher.demote_refusing_hosts(&mut ranking, true);
-    // The daemon may choose among the best, so that simultaneous logins spread out. It then counts this one as load
-    // there.
+    // The daemon may choose among the best hosts, so that simultaneous logins spread out. It then counts this login as
+    // load on the chosen host.
     let counted_host = launcher.spread_burst(&table, &mut ranking);
     let has_other_host = ranking.eligible.len() > 1 || !launcher.busy_hosts(&table, &ranking).is_empty();
 
