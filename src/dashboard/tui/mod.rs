@@ -1,7 +1,7 @@
 //! The terminal interface of `peermon top`. Only `app` and `terminal` do I/O.
 //!
 //! `app` polls the daemon and passes keys to `screen`, which holds the state and divides the window. `listing` decides
-//! which rows appear, and the other modules each draw one part.
+//! which rows appear.
 
 #[allow(clippy::disallowed_methods, reason = "I/O layer: uses threads and processes")]
 pub mod app;

@@ -50,9 +50,9 @@ pub(super) fn prometheus_targets_reply(table: &HostTable, port: Option<&str>, st
 
 /// The agent check reply for `name`. Without a reply, HAProxy keeps the server's previous state.
 ///
-/// The weight is the idle share of the cores: a load of 2 on 8 cores gives `up 75%`. A drained host gets weight 0
-/// instead of HAProxy's state `drain`, because undoing that needs `ready`, which also cancels an operator's
-/// maintenance.
+/// The weight is the idle share of the cores, but at least 1%: a load of 2 on 8 cores gives `up 75%`. A drained host
+/// gets weight 0 instead of HAProxy's state `drain`, because undoing that needs `ready`, which also cancels an
+/// operator's maintenance.
 pub(super) fn haproxy_agent_reply(table: &HostTable, name: &str) -> Option<String> {
     if !is_in_majority_partition(table) {
         return None;

@@ -93,7 +93,8 @@ impl DataSource {
     }
 
     /// Replaces the heaviest processes of the daemon's own `host` with those that this process can see, which have
-    /// names. If it sees only its user's and the daemon sees all, `host` is unchanged and the user's are returned.
+    /// names. If only the user's own processes are visible, but the daemon sees all, this returns the user's processes
+    /// and leaves `host` unchanged.
     pub(super) fn name_local_consumers(&mut self, host: &mut HostView) -> Result<Option<Consumers>, String> {
         let mut reply = self.query.fetch_host_table().map_err(|failure| failure.message)?;
         self.local_consumers.replace_published(host, &mut reply.client)
