@@ -52,29 +52,32 @@ pub(super) fn end_job(
     }
 
     let mut known_processes = BTreeSet::from([leader]);
-    let mut signal_remaining_processes = |signals: &[Signal]| {
+    let mut find_remaining = || -> Vec<ProcessIdentity> {
         // One pass can miss a process that forks and exits while the pass runs.
         known_processes = job.find_with_descendants(&known_processes);
         known_processes = job.find_with_descendants(&known_processes);
 
         // A supervisor may still be delivering output to a slow reader.
-        let remaining: Vec<_> =
-            known_processes.iter().filter(|process| !is_supervised || **process != leader).collect();
-        for process in &remaining {
-            signals.iter().for_each(|number| signal(**process, *number));
-        }
-        !remaining.is_empty()
+        known_processes.iter().copied().filter(|process| !is_supervised || *process != leader).collect()
     };
 
-    let has_signalled = signal_remaining_processes(&[Signal::SIGTERM, Signal::SIGCONT]);
+    let has_signalled = signal_all(&find_remaining(), &[Signal::SIGTERM, Signal::SIGCONT]);
     if kind == JobKind::Login && !is_supervised {
         // An interactive shell ignores TERM.
         signal(leader, Signal::SIGHUP);
     }
 
-    wait_while(grace, &mut || signal_remaining_processes(&[]));
-    wait_while(KILL_TIMEOUT, &mut || signal_remaining_processes(&[Signal::SIGKILL]));
+    wait_while(grace, &mut || !find_remaining().is_empty());
+    wait_while(KILL_TIMEOUT, &mut || signal_all(&find_remaining(), &[Signal::SIGKILL]));
     has_signalled
+}
+
+/// Returns whether there were any processes.
+fn signal_all(processes: &[ProcessIdentity], signals: &[Signal]) -> bool {
+    for process in processes {
+        signals.iter().for_each(|number| signal(*process, *number));
+    }
+    !processes.is_empty()
 }
 
 /// Errors are ignored, because the process may end at any time.

@@ -308,7 +308,9 @@ impl ReservationHolder {
         let reply = address.hold(ticket.renewal_request(age_seconds), ticket.held_job(leader_pid)).ok()?;
 
         // Apply the host's time limit only from the daemon's first answer, so that a new limit spares running jobs.
-        if daemon.replace(address).is_none() {
+        let is_first_answer = daemon.is_none();
+        *daemon = Some(address);
+        if is_first_answer {
             self.standby = None;
             if let Some(notice) = reply.apply_max_job_time(ticket) {
                 self.write_to_job_stderr(&notice);
@@ -337,24 +339,24 @@ impl ReservationHolder {
         }
 
         let now = clock::now();
-        let is_job_open = self.config.leader.is_running() && self.config.control.kind == JobKind::Command;
-        if is_job_open && !(self.config.control.is_supervised && job_pipe::has_command_ended()) {
+        let is_leader_waiting = self.config.leader.is_running() && self.config.control.kind == JobKind::Command;
+        if is_leader_waiting && !(self.config.control.is_supervised && job_pipe::has_command_ended()) {
             self.command_last_alive_at = now;
         } else if gpu_idle_time.is_some_and(|gpu_idle_time| {
             gpu_idle_time.min(now.since(self.command_last_alive_at)) >= self.config.idle_timeout
         }) {
-            return self.release_idle_gpus(is_job_open);
+            return self.release_idle_gpus(is_leader_waiting);
         }
         true
     }
 
     /// Lets the GPU reservation lapse. Returns false if there is nothing else to hold and no time limit to enforce.
     ///
-    /// `is_job_open` means that the supervisor still waits for the ended command's output to close. It is then told to
-    /// finish, and the CPUs and memory are released too.
-    fn release_idle_gpus(&mut self, is_job_open: bool) -> bool {
+    /// `is_leader_waiting` means that the supervisor still waits for the ended command's output to close. It is then
+    /// told to finish, and the CPUs and memory are released too.
+    fn release_idle_gpus(&mut self, is_leader_waiting: bool) -> bool {
         self.warn_reservation_lapsed();
-        let remainder = if is_job_open {
+        let remainder = if is_leader_waiting {
             ending::signal(self.config.leader, IDLE_TIMEOUT_SIGNAL);
             self.config.ticket.without_resources()
         } else {
