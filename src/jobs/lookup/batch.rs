@@ -61,7 +61,8 @@ fn earlier_jobs_of_one_name(store: &JobStore, mut jobs: Vec<&StoredJob>) -> BTre
                 }
             }
             _ => {
-                let continues_loop = previous.replace(record).is_some_and(|previous| is_same_loop(previous, record));
+                let continues_loop = previous.is_some_and(|previous| is_same_loop(previous, record));
+                previous = Some(record);
                 if batch.has_ended_by(submission_time(record)) && !continues_loop {
                     earlier_jobs.extend(std::mem::take(&mut batch).ids);
                 }
