@@ -12,7 +12,7 @@ use crate::jobs::caller::status::io_error_mapper;
 use crate::jobs::workers::{self, PoolConfig};
 use crate::launch::launcher::add_port_hint;
 use crate::launch::local::Work;
-use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
+use crate::launch::reserve::{ReservationPurpose, ReservationRequester, WaitLimit};
 use args::WorkersArgs;
 
 /// Runs the workers and exits. Returns only if it cannot begin.
@@ -44,7 +44,7 @@ fn run_pool(args: &WorkersArgs, console: &'static Console) -> Result<i32, Failur
     plan.needs_unbuffered_output = if json { console.is_stderr_terminal() } else { console.is_terminal() };
 
     let mut gpu_requester =
-        ReservationRequester::new(job.choose.gpu.as_ref(), to_wait_limit(Some(None)), ReservationPurpose::Worker)
+        ReservationRequester::new(job.choose.gpu.as_ref(), WaitLimit::Forever, ReservationPurpose::Worker)
             .with_job(plan.request.clone());
     // Reports a missing daemon or a mistyped filter now, even with `-n 0`.
     gpu_requester.await_daemon(launcher.query(), console)?;

@@ -1,7 +1,7 @@
 //! The state of `peermon workers`: starts workers, withdraws them, and decides what each worker's end means.
 //!
 //! A failed worker delays the next one on its host. If the command itself seems to be at fault, the failure also counts
-//! in `Waves`, which pauses all starts and gives up after five failed rounds in a row.
+//! in `Waves`, which pauses all starts and gives up after five failed waves in a row.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -39,7 +39,7 @@ struct Worker {
     id: String,
     host: HostView,
     job: JobHandle,
-    /// The round of `Waves` in which it started. Workers of one round that fail together count once.
+    /// The wave in which it started. Workers of one wave that fail together count once.
     wave: u64,
     /// When its command started.
     joined_at: Option<Timestamp>,
