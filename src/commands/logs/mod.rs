@@ -30,6 +30,13 @@ use crate::os::shell;
 use args::LogsArgs;
 use output::LogOutput;
 
+/// Whether the reader has closed the output, as `head` does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OutputState {
+    Open,
+    Closed,
+}
+
 /// Prints every log that it can, and fails if there is one that it cannot.
 pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
     let session = JobSession::open(&args.client, console)?;
@@ -63,8 +70,8 @@ pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
             print_attempts(&session, &snapshot, record, surveyed, args, LogOutput::new(args))
         });
         match result {
-            Ok(true) => {}
-            Ok(false) => break,
+            Ok(OutputState::Open) => {}
+            Ok(OutputState::Closed) => break,
             Err(failure) => {
                 console.print_failure(&failure);
                 if exit == Exit::Success {
@@ -87,7 +94,7 @@ fn command_differences(snapshot: &JobSnapshot, ids: &[JobId]) -> BTreeMap<JobId,
     sweeps::differences(records.map(|record| (record.id, title(record), shell::join(&record.command))))
 }
 
-/// Prints the log of a job, and those of the attempts that follow it. Returns false if the reader has closed the output.
+/// Prints the log of a job, and those of the attempts that follow it.
 fn print_attempts(
     session: &JobSession,
     snapshot: &JobSnapshot,
@@ -95,9 +102,9 @@ fn print_attempts(
     surveyed: Option<&Job>,
     args: &LogsArgs,
     output: LogOutput,
-) -> Result<bool, Failure> {
+) -> Result<OutputState, Failure> {
     let result = print_job(session, snapshot, record, surveyed, args, &output);
-    if !record.has_retries_left() || matches!(result, Ok(false)) {
+    if !record.has_retries_left() || matches!(result, Ok(OutputState::Closed)) {
         return result;
     }
     // The attempt may have failed together with the host that has its log.
@@ -113,20 +120,20 @@ fn print_attempts(
         }
     }
 
-    let mut is_output_open = true;
+    let mut output_state = OutputState::Open;
     if let Some(next) = session.store.next_attempt(record) {
         session.console.info(describe_retry(record.id, &next));
         output.repeats().start_next_attempt();
         let output = if next.log == record.log { output } else { LogOutput::new(args) };
-        is_output_open = print_attempts(session, snapshot, &next, None, args, output)?;
+        output_state = print_attempts(session, snapshot, &next, None, args, output)?;
     }
     match result {
-        Ok(_) => Ok(is_output_open),
+        Ok(_) => Ok(output_state),
         Err(failure) => Err(Failure { message: format!("the output of job {} is incomplete", record.id), ..failure }),
     }
 }
 
-/// Prints one log, from a shared file system or over ssh. Returns false if the reader has closed the output.
+/// Prints one log, from a shared file system or over ssh.
 fn print_job(
     session: &JobSession,
     snapshot: &JobSnapshot,
@@ -134,7 +141,7 @@ fn print_job(
     surveyed: Option<&Job>,
     args: &LogsArgs,
     output: &LogOutput,
-) -> Result<bool, Failure> {
+) -> Result<OutputState, Failure> {
     let id = record.id;
     let console = session.console;
     let mut watcher = JobWatcher::new(session, [id]);
@@ -152,14 +159,15 @@ fn print_job(
                 mark_shown(session, record);
                 return Err(Failure::new(Exit::Failed, format_args!("no output: {}", describe_job_end(id, &end)), ""));
             }
-            JobProgress::Waiting if !args.follow => return Ok(true),
+            JobProgress::Waiting if !args.follow => return Ok(OutputState::Open),
             JobProgress::Waiting => thread::sleep(POLL_INTERVAL),
         }
         progress = watcher.progress(id)?;
     };
 
     let job_log = JobLog { session, snapshot, record, start: &start, last_lines: args.lines, output };
-    let is_output_open = job_log.print(args.follow.then_some(&mut watcher))?;
+    let output_state = job_log.print(args.follow.then_some(&mut watcher))?;
+    let is_output_open = output_state == OutputState::Open;
 
     if args.follow
         && is_output_open
@@ -172,7 +180,7 @@ fn print_job(
     if has_ended || args.follow && is_output_open && matches!(session.store.progress(id), Ok(JobProgress::Ended(..))) {
         mark_shown(session, record);
     }
-    Ok(is_output_open)
+    Ok(output_state)
 }
 
 /// Records that the user has seen the job's result. A log in a pipe does not count, because it may go to `watch` or
@@ -193,8 +201,8 @@ struct JobLog<'a> {
 }
 
 impl JobLog<'_> {
-    /// Follows the log if there is a `watcher`. Returns false if the reader has closed the output.
-    fn print(&self, watcher: Option<&mut JobWatcher>) -> Result<bool, Failure> {
+    /// Follows the log if there is a `watcher`.
+    fn print(&self, watcher: Option<&mut JobWatcher>) -> Result<OutputState, Failure> {
         let place = self.snapshot.owner_process_location(self.record, self.start);
         let JobLocation::Remote { host, ssh } = place.clone() else {
             return self.print_local_file(watcher);
@@ -214,8 +222,8 @@ impl JobLog<'_> {
             .session
             .log_in_unless_failed(&place, || remote.print_log(path, self.last_lines, writer, self.output.writer()))
         {
-            Ok(()) => Ok(true),
-            Err(RemoteError::OutputClosed) => Ok(false),
+            Ok(()) => Ok(OutputState::Open),
+            Err(RemoteError::OutputClosed) => Ok(OutputState::Closed),
             Err(error @ RemoteError::Login { .. }) if has_local_file => {
                 self.session.console.warn(format_args!("{host}: {error}; reading {} on this host", path.display()));
                 self.print_local_file(watcher)
@@ -227,7 +235,7 @@ impl JobLog<'_> {
         }
     }
 
-    fn print_local_file(&self, mut watcher: Option<&mut JobWatcher>) -> Result<bool, Failure> {
+    fn print_local_file(&self, mut watcher: Option<&mut JobWatcher>) -> Result<OutputState, Failure> {
         // An error ends the following, and is reported when the caller next reads the record.
         let is_job_running = || {
             watcher
@@ -235,8 +243,8 @@ impl JobLog<'_> {
                 .is_some_and(|watcher| matches!(watcher.progress(self.record.id), Ok(JobProgress::Started(_))))
         };
         match log::copy_and_follow(&self.record.log, self.last_lines, &mut self.output.writer(), is_job_running) {
-            Ok(()) => Ok(true),
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
+            Ok(()) => Ok(OutputState::Open),
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(OutputState::Closed),
             Err(error) if error.raw_os_error().is_some() => {
                 Err(Failure::new(Exit::Failed, format_args!("cannot copy {}: {error}", self.record.log.display()), ""))
             }
