@@ -31,17 +31,17 @@ pub(super) const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Poll interval during startup.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Whether this is the background process. If so, it detaches from the terminal.
-pub(crate) fn is_detached() -> bool {
-    if env::var_os(DETACHED_ENV_VAR).is_none() {
-        return false;
-    }
+/// Whether this is the background process.
+pub(crate) fn is_background_process() -> bool {
+    env::var_os(DETACHED_ENV_VAR).is_some()
+}
 
+/// Leaves the terminal and the working directory, and closes inherited reservation pipes.
+pub(crate) fn detach_from_caller() {
     // Fails only for a process group leader, which the terminal's signals do not reach either.
     let _ = setsid();
     let _ = chdir("/");
     background::close_reservation_pipes();
-    true
 }
 
 /// Starts the daemon in the background and waits until it answers.

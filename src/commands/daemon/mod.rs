@@ -63,7 +63,10 @@ pub(super) fn run(args: &DaemonArgs, console: &Console) -> Result<Exit, Failure>
         return stop::run(&source.environment, settings.client_port, gossip_port, console);
     }
 
-    let detached = !args.detach && detach::is_detached();
+    let detached = !args.detach && detach::is_background_process();
+    if detached {
+        detach::detach_from_caller();
+    }
     if is_private_by_default && !detached {
         // Check for a running daemon before `prepare` creates a key, which that daemon would adopt at its next reload.
         if let Some(failure) = conflict::find(&settings, &environment) {
