@@ -14,8 +14,10 @@ use crate::cli::{down_hosts, reminder};
 use crate::client::HostTable;
 use crate::config::values::{Count, WaitTime};
 use crate::facts::{FIELDS, Field, GpuRequest};
+use crate::launch::reserve::HostSelectionRound;
 use crate::launch::reserve::listing::wait_for_hosts;
 use crate::model::{BlockedOperation, HostView};
+use crate::scheduler::placement::RankedHost;
 use crate::scheduler::placement::{Filter, Ranking, SortKey};
 
 /// The output format.
@@ -88,7 +90,10 @@ impl HostListing {
             count = 1;
         }
 
-        let (reply, _) = wait_for_hosts(&mut self.query, gpus, limit, count, |_, _| count, |_| 0, console)?;
+        let choose_hosts = |_: &HostQuery, _: &mut HostSelectionRound<'_>| count;
+        let count_missing_cpus = |_: &[RankedHost<'_>]| 0;
+        let (reply, _) =
+            wait_for_hosts(&mut self.query, gpus, limit, count, choose_hosts, count_missing_cpus, console)?;
         self.awaited_reply = Some(reply);
         Ok(())
     }

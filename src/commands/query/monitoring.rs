@@ -13,6 +13,11 @@ use crate::config::values::Count;
 use crate::facts::{Problem, Severity};
 use crate::model::parse::hostlist::natural_order;
 
+// Nagios expects the exit codes 1, 2 and 3, so these variants stand only for their numbers.
+const NAGIOS_WARNING: Exit = Exit::Failed;
+const NAGIOS_CRITICAL: Exit = Exit::Usage;
+const NAGIOS_UNKNOWN: Exit = Exit::NoDaemon;
+
 /// Prints a result line even on errors, because monitoring systems read only stdout.
 pub(crate) fn run(format: MonitoringFormat, args: &QueryArgs, console: &Console) -> Result<Exit, Failure> {
     let (state, text) = evaluate_cluster_health(format, args, console).unwrap_or_else(|failure| {
@@ -20,20 +25,19 @@ pub(crate) fn run(format: MonitoringFormat, args: &QueryArgs, console: &Console)
     });
     console.print(&text)?;
 
-    // Nagios expects 1 for WARNING, 2 for CRITICAL and 3 for UNKNOWN, so these variants stand only for their numbers. A
-    // Checkmk local check reports its state in the output line.
+    // A Checkmk local check reports its state in the output line.
     Ok(match (format, state) {
         (MonitoringFormat::Checkmk, _) | (_, MonitoringState::Ok) => Exit::Success,
-        (MonitoringFormat::Nagios, MonitoringState::Warning) => Exit::Failed,
-        (MonitoringFormat::Nagios, MonitoringState::Critical) => Exit::Usage,
-        (MonitoringFormat::Nagios, MonitoringState::Unknown) => Exit::NoDaemon,
+        (MonitoringFormat::Nagios, MonitoringState::Warning) => NAGIOS_WARNING,
+        (MonitoringFormat::Nagios, MonitoringState::Critical) => NAGIOS_CRITICAL,
+        (MonitoringFormat::Nagios, MonitoringState::Unknown) => NAGIOS_UNKNOWN,
     })
 }
 
 /// Reports a usage error as UNKNOWN. The usual exit code 2 would mean CRITICAL.
 pub(crate) fn report_usage_error(failure: &Failure, console: &Console) -> Result<Exit, Failure> {
     console.print(&format_status_line(MonitoringFormat::Nagios, MonitoringState::Unknown, &failure.message, None))?;
-    Ok(Exit::NoDaemon)
+    Ok(NAGIOS_UNKNOWN)
 }
 
 fn evaluate_cluster_health(

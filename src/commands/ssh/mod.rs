@@ -66,15 +66,17 @@ fn log_in(args: &SshArgs, launcher: &Launcher<'_>, console: &Console) -> Result<
 
     // Rank.
     let mut ranking = launcher.query().rank(&table);
-    launcher.adjust_ranking(&mut ranking, true, |_| {});
-    launcher.demote_refusing_hosts(&mut ranking, true);
+    let should_explain = true;
+    launcher.adjust_ranking(&mut ranking, should_explain, |_| {});
+    launcher.demote_refusing_hosts(&mut ranking, should_explain);
     // The daemon may choose among the best hosts, so that simultaneous logins spread out. It then counts this login as
     // load on the chosen host.
     let counted_host = launcher.spread_burst(&table, &mut ranking);
     let has_other_host = ranking.eligible.len() > 1 || !launcher.busy_hosts(&table, &ranking).is_empty();
 
     // Probe, report and execute.
-    let destination = launcher.probe(&launcher.shortlist(&table, &ranking)?, false)?;
+    let have_failed_before = false;
+    let destination = launcher.probe(&launcher.shortlist(&table, &ranking)?, have_failed_before)?;
     launcher.report(client, &[&destination.host], counted_host);
     Err(execute(args, launcher, destination, has_other_host, None))
 }
@@ -215,7 +217,8 @@ fn build_launcher<'a>(args: &SshArgs, query: HostQuery, console: &'a Console) ->
 fn print_ssh_command(args: &SshArgs, launcher: &Launcher<'_>, console: &Console) -> Result<Exit, Failure> {
     let table = launcher.query().fetch_and_print_warnings(console)?.table;
     let mut ranking = launcher.query().rank(&table);
-    launcher.adjust_ranking(&mut ranking, true, |_| {});
+    let should_explain = true;
+    launcher.adjust_ranking(&mut ranking, should_explain, |_| {});
     let host = launcher.shortlist(&table, &ranking)?[0];
 
     let devices = args.choose.gpu.as_ref().and_then(|request| SelectedGpus::from_first_free_gpus(host, request));
