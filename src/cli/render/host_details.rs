@@ -65,19 +65,20 @@ pub(crate) fn note(host: &HostView, problems: &[Problem]) -> Option<String> {
     if parts.is_empty() { None } else { Some(parts.join("; ")) }
 }
 
+#[derive(Clone, Copy, Debug)]
+pub struct Options {
+    pub lists_consumers: bool,
+    /// The GPUs fit within this many columns.
+    pub width: usize,
+    /// Formats a Unix time.
+    pub format_date: fn(u64) -> String,
+    pub style: ColourStyle,
+}
+
 /// Renders `host` as labelled sections, omitting unknown values and flags that are not set.
-///
-/// The GPUs fit within `width` columns. `format_date` formats a Unix time.
 #[must_use]
-pub fn host(
-    host: &HostView,
-    job_list: Option<&JobList>,
-    ranking: &Ranking<'_>,
-    lists_consumers: bool,
-    width: usize,
-    format_date: fn(u64) -> String,
-    style: ColourStyle,
-) -> String {
+pub fn host(host: &HostView, job_list: Option<&JobList>, ranking: &Ranking<'_>, options: Options) -> String {
+    let Options { lists_consumers, width, format_date, style } = options;
     let format_section = |title: &str, body: String| {
         let title = format_rows(
             &[vec![Cell { text: title.to_owned(), emphasis: Emphasis::Heading }]],

@@ -54,20 +54,14 @@ pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
     }
 
     let ranking = query.rank(&table);
-    let host_reports: Vec<String> = matching_hosts
-        .into_iter()
-        .map(|host| {
-            host_details::host(
-                host,
-                jobs.as_deref(),
-                &ranking,
-                true,
-                usize::MAX,
-                time::format_local_time,
-                console.colour_style(),
-            )
-        })
-        .collect();
+    let options = host_details::Options {
+        lists_consumers: true,
+        width: usize::MAX,
+        format_date: time::format_local_time,
+        style: console.colour_style(),
+    };
+    let host_reports: Vec<String> =
+        matching_hosts.into_iter().map(|host| host_details::host(host, jobs.as_deref(), &ranking, options)).collect();
     console.print(&host_reports.join("\n"))?;
 
     if let Some(own) = own_consumers {

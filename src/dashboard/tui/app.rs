@@ -212,18 +212,13 @@ impl App<'_> {
         let table = &self.screen.listing.table;
         let ranking = self.query.rank(table);
         let jobs = self.screen.jobs.list();
-        let lists_consumers = !self.screen.panels_list_all_consumers();
-        let render = |host| {
-            host_details::host(
-                host,
-                jobs.and_then(Result::ok),
-                &ranking,
-                lists_consumers,
-                self.screen.width(),
-                time::format_local_time,
-                ColourStyle::Plain,
-            ) + "\n"
+        let options = host_details::Options {
+            lists_consumers: !self.screen.panels_list_all_consumers(),
+            width: self.screen.width(),
+            format_date: time::format_local_time,
+            style: ColourStyle::Plain,
         };
+        let render = |host| host_details::host(host, jobs.and_then(Result::ok), &ranking, options) + "\n";
 
         let mut text: String = table.hosts.iter().filter(|host| host.name == *name).map(render).collect();
         if let Some(Err(message)) = jobs {

@@ -229,14 +229,12 @@ impl WebApp {
         let exported_hosts: Vec<&HostView> =
             hosts.iter().filter(|host| include_all_hosts || host.id == table.own).collect();
 
-        let text = render::metrics::text(
-            &exported_hosts,
-            include_all_hosts,
-            self.show_users,
-            &table.hosts,
-            status.as_ref(),
-            is_open_metrics,
-        );
+        let options = render::metrics::Options {
+            with_instance_label: include_all_hosts,
+            include_user_presence: self.show_users,
+            is_openmetrics: is_open_metrics,
+        };
+        let text = render::metrics::text(&exported_hosts, &table.hosts, status.as_ref(), options);
         Ok(Reply::ok(content_type, text))
     }
 }

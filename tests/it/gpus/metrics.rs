@@ -8,7 +8,8 @@ use super::{host_with_gpus, idle_gpu};
 
 /// The lines of the metric `name` for `host`, from the `gpu` label on.
 fn samples(host: &HostView, name: &str) -> Vec<String> {
-    let text = metrics::text(&[host], true, false, std::slice::from_ref(host), None, false);
+    let options = metrics::Options { with_instance_label: true, ..Default::default() };
+    let text = metrics::text(&[host], std::slice::from_ref(host), None, options);
     let prefix = format!("peermon_{name}{{instance=\"node1\",");
     text.lines().filter_map(|line| line.strip_prefix(prefix.as_str())).map(str::to_owned).collect()
 }
@@ -44,7 +45,7 @@ fn metrics_include_set_aside_gpus_and_queue_length() {
     };
     assert_eq!(gpus_with_1("gpu_set_aside", ""), [r#"gpu="1""#]);
     assert_eq!(gpus_with_1("gpu_state", "\"free\""), [r#"gpu="2""#]);
-    let text = metrics::text(&[&host], false, false, std::slice::from_ref(&host), None, false);
+    let text = metrics::text(&[&host], std::slice::from_ref(&host), None, metrics::Options::default());
     assert!(
         text.lines().any(|line| line.starts_with("peermon_gpu_waiting_requests") && line.ends_with(" 1000")),
         "{text}"

@@ -30,8 +30,11 @@ fn metrics_omit_private_data_and_load_of_dead_hosts() {
     let dead_host =
         peermon::model::HostView { state: peermon::model::HostState::Dead, ..host_with_load("gone", 3.0, 4, 8) };
     let hosts = [with_all_facts(host_with_load("a", 0.5, 4, 8)), dead_host];
-    let render_metrics =
-        |show_users| metrics::text(&hosts.iter().collect::<Vec<_>>(), true, show_users, &hosts, None, false);
+    let render_metrics = |show_users| {
+        let options =
+            metrics::Options { with_instance_label: true, include_user_presence: show_users, is_openmetrics: false };
+        metrics::text(&hosts.iter().collect::<Vec<_>>(), &hosts, None, options)
+    };
     assert!(
         render_metrics(true).contains("peermon_users{instance=\"a\"} 1\n")
             && render_metrics(true).contains("peermon_console")

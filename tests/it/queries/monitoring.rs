@@ -71,7 +71,9 @@ fn max_down_option_sets_nagios_warning_threshold() {
 
 fn lab_metrics(show_users: bool) -> String {
     let hosts = troubled_lab::hosts();
-    metrics::text(&hosts.iter().collect::<Vec<_>>(), true, show_users, &hosts, None, false)
+    let options =
+        metrics::Options { with_instance_label: true, include_user_presence: show_users, is_openmetrics: false };
+    metrics::text(&hosts.iter().collect::<Vec<_>>(), &hosts, None, options)
 }
 
 #[test]

@@ -53,16 +53,18 @@ pub fn metric_names() -> Vec<&'static str> {
         .collect()
 }
 
+/// The labels, metrics and dialect of [`text`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Options {
+    pub with_instance_label: bool,
+    pub include_user_presence: bool,
+    pub is_openmetrics: bool,
+}
+
 /// Formats the metrics of `hosts` and counts `all_hosts` by state.
 #[must_use]
-pub fn text(
-    hosts: &[&HostView],
-    with_instance_label: bool,
-    include_user_presence: bool,
-    all_hosts: &[HostView],
-    daemon: Option<&DaemonStatus>,
-    is_openmetrics: bool,
-) -> String {
+pub fn text(hosts: &[&HostView], all_hosts: &[HostView], daemon: Option<&DaemonStatus>, options: Options) -> String {
+    let Options { with_instance_label, include_user_presence, is_openmetrics } = options;
     let mut text = String::new();
     let mut write_family = |name: &str, kind: &str, help: &str, samples: &[Sample]| {
         // OpenMetrics names a counter family without the suffix of its samples.
