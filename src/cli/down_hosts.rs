@@ -44,7 +44,7 @@ pub(crate) fn is_down(host: &HostView, table: &HostTable) -> bool {
 
 /// Like [`request_expired_hosts`], but empty if the daemon keeps no history.
 pub(crate) fn fetch_expired_hosts(settings: &LoadedSettings, daemon: &DaemonSelector) -> Vec<HostView> {
-    settings.request(daemon, request_expired_hosts).map(|(_, hosts, _)| hosts).unwrap_or_default()
+    settings.request(daemon, request_expired_hosts).map(|answer| answer.reply).unwrap_or_default()
 }
 
 /// A row for each host that the history records as down. A host that was sampled within the last day is dated by its

@@ -32,8 +32,8 @@ impl JobListCache {
     pub fn fetch(&mut self, query: &HostQuery) -> Result<Arc<JobList>, Failure> {
         self.entry.take_if(|(expires_at, _)| *expires_at <= Instant::now());
         let fetch = || {
-            let reply = query.settings.request(&query.daemon, |client| client.list_jobs(self.scope));
-            let list = reply.map(|(_, list, _)| Arc::new(list));
+            let answer = query.settings.request(&query.daemon, |client| client.list_jobs(self.scope));
+            let list = answer.map(|answer| Arc::new(answer.reply));
             let job_count = list.as_ref().map_or(0, |list| u32::try_from(list.jobs.len()).unwrap_or(u32::MAX));
             (Instant::now() + CACHE_TTL + CACHE_TTL_PER_JOB * job_count, list)
         };

@@ -83,12 +83,12 @@ impl LoadedSettings {
         })
     }
 
-    /// Connects to `daemon` and makes one request. The warnings name untrusted listeners that were skipped.
+    /// Connects to `daemon` and makes one request.
     pub fn request<T>(
         &self,
         daemon: &DaemonSelector,
         send_request: impl FnOnce(&mut Client) -> Result<T, ClientError>,
-    ) -> Result<(Client, T, Vec<String>), Failure> {
+    ) -> Result<DaemonAnswer<T>, Failure> {
         let to_failure = |error: ClientError| client_failure(&error, daemon);
         let mut client = Client::connect(daemon, &self.environment).map_err(to_failure)?;
         tracing::debug!("asking the daemon at {}", client.daemon());
@@ -99,8 +99,16 @@ impl LoadedSettings {
             .iter()
             .map(|attempt| format!("ignored {attempt}: not run by root, peermon or you"));
         let warnings = warnings.collect();
-        Ok((client, reply, warnings))
+        Ok(DaemonAnswer { client, reply, warnings })
     }
+}
+
+/// The result of [`LoadedSettings::request`].
+pub struct DaemonAnswer<T> {
+    pub client: Client,
+    pub reply: T,
+    /// The warnings about untrusted listeners that were skipped.
+    pub warnings: Vec<String>,
 }
 
 /// Calls `read`, a command's first access to the home directory, and tells the user if that blocks.

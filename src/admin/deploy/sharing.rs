@@ -41,7 +41,7 @@ pub(crate) fn join(owner: &str, hosts: &[SshHost], ssh: &SshOptions, console: &C
     }
 
     let daemon = DaemonSelector::At(DaemonLocation::Socket(socket.clone()));
-    let (_, table, _) = settings.request(&daemon, Client::hosts)?;
+    let table = settings.request(&daemon, Client::hosts)?.reply;
     console.warn(format_args!(
         "{owner}'s daemon chooses the hosts that receive your jobs and their environment variables, including any secrets \
          in them; if you do not trust {owner} with those, run 'peermon net leave'"

@@ -7,12 +7,12 @@ use crate::model::{HistoryPeriod, HistoryQuery, HistoryReply, HistorySummary, Ho
 impl HostQuery {
     /// Fetches history.
     pub fn fetch_history(&self, query: &HistoryQuery) -> Result<HistoryReply, Failure> {
-        Ok(self.settings.request(&self.daemon, |client| client.history(query))?.1)
+        Ok(self.settings.request(&self.daemon, |client| client.history(query))?.reply)
     }
 
     /// Fetches at least `period` of the host `name`, or without one, of the events of all hosts.
     pub fn fetch_period(&self, name: Option<HostName>, period: HistoryPeriod) -> Result<HistoryReply, Failure> {
-        Ok(self.settings.request(&self.daemon, |client| client.history_of_period(name, period))?.1)
+        Ok(self.settings.request(&self.daemon, |client| client.history_of_period(name, period))?.reply)
     }
 
     /// Fetches the gaps in the record of the host `name`, or of all. `None` if the daemon is too old to know them.
@@ -21,9 +21,9 @@ impl HostQuery {
         name: Option<&HostName>,
         period: HistoryPeriod,
     ) -> Result<Option<Vec<UnobservedPeriod>>, Failure> {
-        let (_, mut gaps, _) = self.settings.request(&self.daemon, |client| client.unobserved_periods(period))?;
+        let mut gaps = self.settings.request(&self.daemon, |client| client.unobserved_periods(period))?.reply;
         if gaps.is_none() {
-            gaps = self.settings.request(&self.daemon, |client| client.unobserved_periods_from_summary(period))?.1;
+            gaps = self.settings.request(&self.daemon, |client| client.unobserved_periods_from_summary(period))?.reply;
         }
         if let (Some(gaps), Some(name)) = (&mut gaps, name) {
             gaps.retain(|gap| gap.name == *name);
@@ -33,6 +33,6 @@ impl HostQuery {
 
     /// Fetches the use of all hosts in `period`.
     pub fn fetch_summary(&self, period: HistoryPeriod) -> Result<HistorySummary, Failure> {
-        Ok(self.settings.request(&self.daemon, |client| client.history_summary(period))?.1)
+        Ok(self.settings.request(&self.daemon, |client| client.history_summary(period))?.reply)
     }
 }

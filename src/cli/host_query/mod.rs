@@ -24,7 +24,7 @@ use super::exit::{Exit, Failure};
 use super::host_table::isolation_warning;
 use super::render::names::HostNamingMode;
 use super::render::{self, ColourStyle};
-use super::settings::LoadedSettings;
+use super::settings::{DaemonAnswer, LoadedSettings};
 use crate::client::{Client, DaemonSelector, HostTable, Placement};
 use crate::config::values::{Count, RandomSeed};
 use crate::model::{HostView, NodeId};
@@ -164,7 +164,7 @@ impl HostQuery {
 
     /// Fetches the host table without printing, for commands that poll.
     pub fn fetch_host_table(&self) -> Result<HostTableReply, Failure> {
-        let (client, table, warnings) = self.settings.request(&self.daemon, Client::hosts)?;
+        let DaemonAnswer { client, reply: table, warnings } = self.settings.request(&self.daemon, Client::hosts)?;
         if check_filter_names(&self.criteria.filters, &table).is_err() {
             // All hosts that have the label may be down.
             check_filter_names(&self.criteria.filters, &self.known_hosts(&table))?;

@@ -225,7 +225,7 @@ impl LocalDaemon {
     }
 
     fn fetch_table(&self) -> Result<HostTable, Failure> {
-        Ok(self.settings.request(&self.daemon, Client::hosts)?.1)
+        Ok(self.settings.request(&self.daemon, Client::hosts)?.reply)
     }
 
     /// Includes hosts that have been down for long, so that their names are not taken for a reason.

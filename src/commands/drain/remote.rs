@@ -92,7 +92,7 @@ impl SshDrainClient {
         };
         let diagnostics = settings.request(daemon, Client::checkup).ok();
         let port_to_suggest = if diagnostics.is_none() { deployed_port } else { None };
-        let is_private_daemon = diagnostics.is_some_and(|(_, diagnostics, _)| diagnostics.private);
+        let is_private_daemon = diagnostics.is_some_and(|answer| answer.reply.private);
         Ok(Self {
             ssh: "ssh".into(),
             saved_network: SavedNetwork::default(),

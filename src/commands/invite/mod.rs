@@ -14,7 +14,7 @@ use crate::admin::deploy::invitation::server::{Invitation, JoinAttemptCounts, WR
 use crate::cli::console::Console;
 use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::settings::LoadedSettings;
+use crate::cli::settings::{DaemonAnswer, LoadedSettings};
 use crate::client::{HostTable, Port};
 use crate::cluster::session::Keyring;
 use crate::cluster::session::pairing::JoinCode;
@@ -38,7 +38,7 @@ pub fn run(args: &InviteArgs, console: &Console) -> Result<Exit, Failure> {
         return Err(Failure::new(Exit::Failed, "real hosts cannot join the demo's simulated network", hint));
     }
 
-    let (_, (status, table, diagnostics), warnings) =
+    let DaemonAnswer { reply: (status, table, diagnostics), warnings, .. } =
         settings.request(&daemon, |client| Ok((client.status()?, client.hosts()?, client.checkup()?)))?;
     warnings.iter().for_each(|warning| console.warn(warning));
 

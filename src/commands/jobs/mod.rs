@@ -22,6 +22,7 @@ use crate::jobs::lookup::{NO_JOB_IN_STATE_MESSAGE, deferred_cancel, is_recent, o
 use crate::jobs::records::{JobStore, rerun_id};
 use crate::jobs::sweep::AvoidedHosts;
 use crate::model::job::{JobId, JobState};
+use crate::model::job_list::JobScope;
 use crate::os::{clock, shell};
 use args::{CompletionKind, JobsArgs};
 
@@ -162,7 +163,7 @@ fn select_jobs(session: &JobSession, args: &JobsArgs) -> Result<Selection, Failu
         return select::select(session, &args.jobs, &args.filter, Scope::AllBatches)?.require_all();
     }
 
-    let mut snapshot = session.snapshot(!args.all)?;
+    let mut snapshot = session.snapshot(if args.all { JobScope::All } else { JobScope::Own })?;
     snapshot.stored.retain(|job| !session.store.remove_if_expired(job));
     let known: BTreeMap<_, _> = snapshot.stored.iter().map(|job| (job.record.id, &job.progress)).collect();
     let progress = |id| known.get(&id).map_or_else(|| session.store.progress(id), |progress| Ok((*progress).clone()));
@@ -212,7 +213,7 @@ fn record_details(store: &JobStore, job: &Job, has_been_rerun: bool) -> Option<D
 fn completion_words(session: &JobSession, kind: CompletionKind) -> Result<String, Failure> {
     let mut snapshot = match kind {
         CompletionKind::Detached => session.add_stored_jobs(JobSnapshot::default())?,
-        CompletionKind::Unfinished | CompletionKind::Any => session.snapshot(true)?,
+        CompletionKind::Unfinished | CompletionKind::Any => session.snapshot(JobScope::Own)?,
     };
     snapshot.stored.retain(|job| is_recent(&session.store, job));
 

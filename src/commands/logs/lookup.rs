@@ -23,7 +23,7 @@ pub(super) fn select_by_ids(session: &JobSession, args: &LogsArgs) -> Option<Sel
         }
     }
 
-    let (_, table, _) = session.settings.request(&session.daemon, Client::hosts).ok()?;
+    let table = session.settings.request(&session.daemon, Client::hosts).ok()?.reply;
     selection.snapshot.table = Some(table);
     Some(selection)
 }

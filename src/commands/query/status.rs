@@ -8,7 +8,7 @@ use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::status::KeySetupCommands;
 use crate::cli::render::{self, ColourStyle};
-use crate::cli::settings::LoadedSettings;
+use crate::cli::settings::{DaemonAnswer, LoadedSettings};
 use crate::cli::watch::RenderedOutput;
 use crate::client::{Client, DaemonEndpoint, DaemonSelector};
 use crate::cluster::session::RejectReason;
@@ -45,7 +45,7 @@ pub(crate) fn fetch_status(
     daemon: &DaemonSelector,
     format: StatusFormat,
 ) -> Result<RenderedOutput, Failure> {
-    let (client, mut status, warnings) = settings.request(daemon, Client::status)?;
+    let DaemonAnswer { client, reply: mut status, warnings } = settings.request(daemon, Client::status)?;
     let text = match format {
         StatusFormat::Json => render::json::status(&status),
         StatusFormat::Text(style) => {
@@ -64,7 +64,7 @@ fn add_down_hosts_from_history(settings: &LoadedSettings, daemon: &DaemonSelecto
     if down.is_empty() {
         return;
     }
-    let Ok((_, mut table, _)) = settings.request(daemon, Client::hosts) else { return };
+    let Ok(DaemonAnswer { reply: mut table, .. }) = settings.request(daemon, Client::hosts) else { return };
 
     let table_len = table.hosts.len();
     down_hosts::merge_expired_hosts(&mut table, &down);

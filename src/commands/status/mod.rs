@@ -19,7 +19,7 @@ pub fn run(args: &StatusArgs, console: &Console) -> Result<Exit, Failure> {
     let exit = watch::print_once(|| status::fetch_status(&settings, &daemon, format), console)?;
 
     if !args.json {
-        let (_, host_table, _) = settings.request(&daemon, Client::hosts)?;
+        let host_table = settings.request(&daemon, Client::hosts)?.reply;
         let host_table = down_hosts::with_expired_hosts(&settings, &daemon, host_table);
         console.print(&format!("\n{}", table::format_hosts_by_state(&host_table.hosts, console.colour_style())))?;
     }

@@ -2,6 +2,7 @@
 
 use super::session::{JobSession, JobSnapshot};
 use crate::model::job::JobId;
+use crate::model::job_list::JobScope;
 use crate::os::process::privileges;
 
 /// Returns a snapshot of those jobs and the remaining words, or `None` if `words` name no such job.
@@ -16,7 +17,7 @@ pub(crate) fn select(session: &JobSession, words: &[String]) -> Option<(JobSnaps
         return None;
     }
 
-    let mut snapshot = session.fetch_daemon_snapshot(false);
+    let mut snapshot = session.fetch_daemon_snapshot(JobScope::All);
     let this_host = snapshot.local_host_view()?.name.clone();
     let jobs = &mut snapshot.list.jobs;
     jobs.retain(|job| !job.is_own && ids.contains(&job.id) && job.pids.iter().any(|(host, _)| *host == this_host));

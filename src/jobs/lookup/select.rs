@@ -15,6 +15,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::excerpt;
 use crate::jobs::records::{JobProgress, JobStore, StoredJob};
 use crate::model::job::{JOB_LABEL_BYTES_MAX, JobId, JobState};
+use crate::model::job_list::JobScope;
 use crate::os::fs::nfs;
 
 /// With fewer characters, a mistyped name would too often be the start of some id.
@@ -269,7 +270,7 @@ impl Selection {
 /// Reads only the given records if all words are ids.
 fn take_snapshot(session: &JobSession, words: &[String]) -> Result<JobSnapshot, Failure> {
     let ids: Result<BTreeSet<JobId>, _> = words.iter().map(|word| word.trim().parse()).collect();
-    let snapshot = session.fetch_daemon_snapshot(true);
+    let snapshot = session.fetch_daemon_snapshot(JobScope::Own);
     let is_known =
         |id: &JobId| nfs::exists(&session.store.dir(*id)) || snapshot.list.jobs.iter().any(|job| job.id == *id);
     match ids {
@@ -373,7 +374,8 @@ fn describe_error(session: &JobSession, snapshot: &JobSnapshot, word: &str, erro
         };
     }
     if let Ok(id) = word.parse::<JobId>()
-        && let Some(job) = session.fetch_daemon_snapshot(false).list.jobs.iter().find(|job| job.id == id && !job.is_own)
+        && let Some(job) =
+            session.fetch_daemon_snapshot(JobScope::All).list.jobs.iter().find(|job| job.id == id && !job.is_own)
     {
         let host = job.hosts.first().or(job.origin.as_ref());
         let hint = host.map_or_else(String::new, |host| format!("root on {host} can show or cancel it"));

@@ -12,7 +12,7 @@ use crate::cli::console::Console;
 use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::fold::CommonDomain;
-use crate::cli::settings::{LoadedSettings, client_failure};
+use crate::cli::settings::{DaemonAnswer, LoadedSettings, client_failure};
 use crate::client::{Client, DaemonSelector, HostTable};
 use crate::jobs::control::concurrency::ask_all;
 use crate::jobs::control::remote::{RemoteError, RemoteHost};
@@ -23,6 +23,7 @@ use crate::jobs::records::{
     JobProgress, JobRecord, JobStore, RecordError, SshArgs, StartRecord, StoredJob, local_hostname,
 };
 use crate::model::job::{JobId, JobList, JobState};
+use crate::model::job_list::JobScope;
 use crate::model::{HostName, HostView};
 use crate::os::kerberos;
 
@@ -104,13 +105,13 @@ impl<'a> JobSession<'a> {
     }
 
     /// The records are read after the list, so that a job that has left the list has its end in them.
-    pub fn snapshot(&self, own_only: bool) -> Result<JobSnapshot, Failure> {
-        self.add_stored_jobs(self.fetch_daemon_snapshot(own_only))
+    pub fn snapshot(&self, scope: JobScope) -> Result<JobSnapshot, Failure> {
+        self.add_stored_jobs(self.fetch_daemon_snapshot(scope))
     }
 
     /// Like [`JobSession::snapshot`], for some of the user's jobs.
     pub fn snapshot_for_jobs(&self, ids: &BTreeSet<JobId>) -> JobSnapshot {
-        self.add_records(self.fetch_daemon_snapshot(true), ids)
+        self.add_records(self.fetch_daemon_snapshot(JobScope::Own), ids)
     }
 
     /// Limits a snapshot without records to these jobs, and reads their records.
@@ -130,14 +131,14 @@ impl<'a> JobSession<'a> {
     }
 
     /// A snapshot without records.
-    pub fn fetch_daemon_snapshot(&self, own_only: bool) -> JobSnapshot {
-        let (mut client, table, _) = match self.settings.request(&self.daemon, Client::hosts) {
+    pub fn fetch_daemon_snapshot(&self, scope: JobScope) -> JobSnapshot {
+        let DaemonAnswer { mut client, reply: table, .. } = match self.settings.request(&self.daemon, Client::hosts) {
             Ok(reply) => reply,
             Err(failure) => return JobSnapshot { daemon_error: Some(failure), ..JobSnapshot::default() },
         };
 
         let snapshot = JobSnapshot { table: Some(table), ..JobSnapshot::default() };
-        let failure = match client.jobs(own_only) {
+        let failure = match client.list_jobs(scope) {
             Ok(list) => return JobSnapshot { list, ..snapshot },
             Err(error) if error.is_unsupported_request() => {
                 Failure::new(Exit::NoDaemon, "this host's daemon is too old to list jobs", "upgrade and restart it")
