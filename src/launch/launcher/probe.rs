@@ -164,7 +164,7 @@ impl Launcher<'_> {
             return Ok(Destination { host: candidates[chosen].clone(), ssh: None });
         }
 
-        let route = routes[chosen].take().expect("the chosen host was probed");
+        let mut route = routes[chosen].take().expect("the chosen host was probed");
         // If the handover fails, ssh opens its own connection.
         let socket_passer = outcome.connection.zip(socket_passer.into_inner().and_then(Result::ok));
         let options = socket_passer.and_then(|(socket, passer)| {
@@ -172,6 +172,10 @@ impl Launcher<'_> {
             ignore_error("hand the connection to ssh", options.as_ref());
             options.ok()
         });
+
+        if options.is_some() && route.name_status == NameStatus::Remembered {
+            route.keep_name();
+        }
 
         let mut ssh = self.build_ssh_connection(&self.login, candidates[chosen], route);
         ssh.command = ssh.command.with_options(options.as_ref().map_or(&[], |options| &options[..]));

@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use super::command::{LoginSettings, SshCommand, passthrough_args};
-use super::effective::{AddressFamily, EffectiveConfig};
+use super::effective::{AddressFamily, EffectiveConfig, SSH_PORT};
 use crate::cli::render::names::HostNamingMode;
 use crate::model::{HostName, HostView};
 use crate::os::net::probe::ProbeTarget;
@@ -129,6 +129,13 @@ impl Route {
         Self::resolve(login, host)
     }
 
+    /// Lets ssh use the host's name instead of its address, because `Match host` blocks and Kerberos need the name.
+    /// This is safe only if ssh is handed a connection to that address, and so looks nothing up.
+    pub fn keep_name(&mut self) {
+        self.options.clear();
+        self.config.take_if(|config| !config.has_failed);
+    }
+
     /// The target of the probe.
     pub fn probe_target(&self) -> ProbeTarget {
         match &self.probe_addresses {
@@ -184,7 +191,10 @@ impl Route {
         let host_address = address.unwrap_or(host.address);
         let mut options = vec!["-o".into(), format!("HostName={host_address}").into()];
         if effective.host_key_alias.is_none() {
-            options.extend(["-o".into(), host_key_alias_option(name)]);
+            // While the name resolved, ssh stored the host's key under the name and any other port than the default.
+            let has_port = remembered_address.is_some() && effective.port != SSH_PORT;
+            let alias = if has_port { format!("[{name}]:{}", effective.port) } else { name.to_owned() };
+            options.extend(["-o".into(), host_key_alias_option(&alias)]);
         }
 
         let forwardings_to_unverified_host = effective.sensitive_forwardings.clone();

@@ -182,3 +182,8 @@ fn pool_outlasts_unknown_user() {
 fn cancellation_outlasts_unknown_user() {
     run("cancellation_outlasts_unknown_user");
 }
+
+#[test]
+fn remembered_name_keeps_ssh_settings() {
+    run("remembered_name_keeps_ssh_settings");
+}

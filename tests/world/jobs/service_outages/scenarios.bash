@@ -508,3 +508,18 @@ cancellation_outlasts_unknown_user() {
     repair
     eventually ended "$(<"pid.$id")"
 }
+
+remembered_name_keeps_ssh_settings() {
+    start_faulty_network 0
+    start_sshd 3 -p 2222
+    echo "[node3]:2222 $(host_key 3)" >"$ADA/.ssh/known_hosts"
+    echo 'Port 2222' >>"$ADA/.ssh/config"
+    got_variable "$(submit -- ./report)"
+    begin try-again
+    got_variable "$(submit -- ./report)"
+    on 2 peermon run --no-probe -- printenv RATE
+
+    as_ada mv "$ADA/.ssh/id_ed25519" "$ADA/.ssh/lab_key"
+    printf '%s\n' 'Match host node*' 'IdentityFile ~/.ssh/lab_key' >>"$ADA/.ssh/config"
+    on 2 peermon run -- printenv RATE
+}
