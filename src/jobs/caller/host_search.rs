@@ -177,7 +177,10 @@ impl<'a> HostSearch<'a> {
                 tracing::debug!("trying {}", connection.host.name);
             }
 
-            waits_for_directory = connections.iter_mut().any(|connection| self.has_met_directory_outage(connection));
+            // If `ssh -G` fails twice in a row although the account can be looked up, the host's configuration is at fault.
+            let is_outage_possible = !waits_for_directory || is_account_missing();
+            waits_for_directory = is_outage_possible
+                && connections.iter_mut().any(|connection| self.has_met_directory_outage(connection));
             if waits_for_directory {
                 self.requester.release(self.launcher.query(), |_| false);
                 self.observer.record_event("tried to log in", UNKNOWN_ACCOUNT_MESSAGE);

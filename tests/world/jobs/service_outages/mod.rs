@@ -187,3 +187,8 @@ fn cancellation_outlasts_unknown_user() {
 fn remembered_name_keeps_ssh_settings() {
     run("remembered_name_keeps_ssh_settings");
 }
+
+#[test]
+fn wrong_ssh_config_is_no_outage() {
+    run("wrong_ssh_config_is_no_outage");
+}

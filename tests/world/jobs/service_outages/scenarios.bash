@@ -523,3 +523,14 @@ remembered_name_keeps_ssh_settings() {
     printf '%s\n' 'Match host node*' 'IdentityFile ~/.ssh/lab_key' >>"$ADA/.ssh/config"
     on 2 peermon run -- printenv RATE
 }
+
+# `ssh -G node3` always fails, but works with the host's address.
+wrong_ssh_config_is_no_outage() {
+    start_faulty_network 1
+    queue_sweep
+    printf '%s\n' 'CanonicalizeHostname yes' 'CanonicalDomains lab.test' 'CanonicalizeFallbackLocal no' >>"$ADA/.ssh/config"
+    pass_hours 73
+    begin no-name
+    touch finish
+    got_notice '' "${ids[@]}"
+}
