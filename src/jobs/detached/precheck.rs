@@ -81,10 +81,9 @@ pub(super) fn check(
     }
 
     // Ask the best host first, and then the worst: a broken host is idle, so busy ones are more likely to work.
+    // This host comes last if its pass would not be conclusive.
     hosts[1..].reverse();
-    if hosts.len() > 1 && !is_conclusive(hosts[0]) {
-        hosts.swap(0, 1);
-    }
+    hosts.sort_by_key(|host| !is_conclusive(host));
     let host_count = hosts.len();
     let CheckResult { accepting_host, failed_hosts } = match search.check_hosts(hosts) {
         Err(GiveUp::Error(failure)) => return Err(failure),
@@ -107,6 +106,13 @@ pub(super) fn check(
     let Some(host) = accepting_host.filter(|host| is_conclusive(host) || !was_refused) else {
         return earlier_refusal.map_or_else(|| judge_failures(&failed_hosts, host_count, &search), Ok);
     };
+
+    // If only this host has passed, the user can accept a better host's key now.
+    if !is_conclusive(&host)
+        && let Some(name) = unknown_hosts.first()
+    {
+        return Ok(PrecheckOutcome::NeedsInteractiveLogin(name.clone()));
+    }
 
     let is_direct = search.launcher.is_direct(host.id);
     warn_about_failed_hosts(&failed_hosts, is_direct, plan);

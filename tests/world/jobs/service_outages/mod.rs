@@ -192,3 +192,8 @@ fn remembered_name_keeps_ssh_settings() {
 fn wrong_ssh_config_is_no_outage() {
     run("wrong_ssh_config_is_no_outage");
 }
+
+#[test]
+fn new_user_is_asked_about_the_best_host() {
+    run("new_user_is_asked_about_the_best_host");
+}

@@ -534,3 +534,17 @@ wrong_ssh_config_is_no_outage() {
     touch finish
     got_notice '' "${ids[@]}"
 }
+
+new_user_is_asked_about_the_best_host() {
+    start_desktop_network
+    set_load 2 30
+    eventually has_hosts 1 --where 'load > 20'
+    : >"$ADA/.ssh/known_hosts"
+    echo 'StrictHostKeyChecking ask' >"$ADA/.ssh/config"
+    printf '#!/bin/sh\necho yes\n' >/tmp/bin/answer
+    chmod +x /tmp/bin/answer
+
+    SSH_ASKPASS=/tmp/bin/answer SSH_ASKPASS_REQUIRE=force on 2 script -qec 'peermon run --detach -- ./report' /dev/null
+    eventually grep -rq node placed
+    omits node2 cat placed/*
+}
