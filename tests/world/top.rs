@@ -220,6 +220,20 @@ fn head_stays_visible_until_a_row_is_chosen() {
 }
 
 #[test]
+fn host_found_by_the_filter_stays_selected() {
+    let daemon = FakeDaemon::with_hosts(lab_hosts(60));
+    let Some(pane) = Pane::open(80, 24, &daemon.socket(), "--sort name") else { return };
+    pane.wait_for_screen("a table", |lines| screen_contains(lines, "> node001"));
+
+    pane.send("/node048\r");
+    pane.wait_for_screen("the found host", |lines| screen_contains(lines, "1 of 60 hosts"));
+    pane.press(&["Escape"]);
+    pane.wait_for_screen("the found host among the others", |lines| {
+        screen_contains(lines, "> node048") && screen_contains(lines, "node047")
+    });
+}
+
+#[test]
 fn pane_keeps_its_host_when_the_order_changes() {
     let mut hosts = lab_hosts(3);
     let daemon = FakeDaemon::with_hosts(hosts.clone());

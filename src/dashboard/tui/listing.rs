@@ -187,7 +187,8 @@ impl Listing {
         self.refresh_rows_and_cursor();
 
         // A host that the filter has found stays selected when the filter is cleared.
-        if self.chosen.is_some() && self.view != View::Jobs {
+        let has_found_one = !self.search.is_empty() && self.matching_host_indices.len() == 1;
+        if (self.chosen.is_some() || has_found_one) && self.view != View::Jobs {
             self.chosen = self.current.clone();
         }
     }
