@@ -105,13 +105,17 @@ fn print_drained_hosts(host_args: &[String], local_daemon: &LocalDaemon, console
     } else {
         hosts.iter().filter_map(|host| targets::find_host(&host.host(), &table)).collect()
     };
-    rows.retain(|host| list::is_listed(host, &table));
     let domain = CommonDomain::of(&table.hosts);
+    let unknown_names = domain.fold(rows.iter().filter(|host| host.lacks_readings()).map(|host| host.name.as_str()));
+    rows.retain(|host| list::is_listed(host, &table));
     console.print(&list::render(&rows, domain))?;
 
     let down_names = domain.fold(rows.iter().filter(|host| !host.state.is_available()).map(|host| host.name.as_str()));
     if !down_names.is_empty() {
         console.info(format_args!("down, listed with their last known drain: {down_names}"));
+    }
+    if !unknown_names.is_empty() {
+        console.info(format_args!("off, and possibly drained: {unknown_names}"));
     }
     Ok(Exit::Success)
 }

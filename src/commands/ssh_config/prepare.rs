@@ -114,10 +114,11 @@ fn select_hosts<'t>(query: &HostQuery, table: &'t HostTable, console: &Console) 
     let names = query.settings.files.ssh.names.as_ref();
     let is_trusted =
         |host: &HostView| names.is_none_or(|names| names.iter().any(|pattern| pattern.matches(&host.name)));
-    let matching_hosts = table
-        .hosts
-        .iter()
-        .filter(|host| !host.collector && is_trusted(host) && query.could_become_eligible(host, table));
+    // A host without readings is down, and may have the label that a filter asks for.
+    let may_match = |host: &HostView| {
+        query.could_become_eligible(host, table) || host.lacks_readings() && query.needs_host_properties()
+    };
+    let matching_hosts = table.hosts.iter().filter(|host| !host.collector && is_trusted(host) && may_match(host));
     let (mut up, down): (Vec<_>, Vec<_>) = matching_hosts.partition(|host| host.state.is_available());
 
     if !down.is_empty() {

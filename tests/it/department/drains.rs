@@ -41,3 +41,9 @@ fn drain_that_is_not_replaced_gives_no_warning() {
     let outcome = run(&department::daemon(), "drain lab-c03-02 oak --reason exam");
     assert!(outcome.stderr.contains("drained lab-c03-02") && !outcome.stderr.contains("warning"), "{outcome:?}");
 }
+
+#[test]
+fn unknown_drain_is_not_taken_for_none() {
+    let outcome = run(&department::restarted_daemon(), "drain --list").expect_success();
+    assert!(line_with(&outcome.stderr, "possibly drained").contains("oak"), "{outcome:?}");
+}

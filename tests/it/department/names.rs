@@ -67,6 +67,12 @@ fn prepare_names_the_hosts_that_it_skips() {
 }
 
 #[test]
+fn prepare_names_hosts_whose_labels_are_unknown() {
+    let outcome = run(&department::restarted_daemon(), "ssh-config prepare --where room==b12 --cores 999");
+    assert!(line_with(&outcome.stderr, "skipped hosts that are down").contains("oak"), "{outcome:?}");
+}
+
+#[test]
 fn choice_without_complaint_needs_one_connection() {
     let daemon = department::daemon();
     run(&daemon, "ssh -i --where room==b12 --exclude lab-b12-01").expect_success();

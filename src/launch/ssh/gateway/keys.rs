@@ -83,6 +83,11 @@ fn selectable_hosts<'t>(
         .iter()
         .filter(|host| !host.collector && is_trusted(host) && query.could_become_eligible(host, table))
     {
+        // The size of such a host is unknown, so it may well be outside the pool.
+        if host.is_long_gone() && query.needs_host_properties() {
+            continue;
+        }
+
         let effective = options.effective_config(query, host);
         if effective.hostname.is_none() {
             let hint = format!("run 'ssh -G {}' to see the error", host.name);
