@@ -191,17 +191,21 @@ impl Node {
     /// Signs `accuser`'s suspicions again with this host's key, if this host is a close ring successor of the suspect.
     ///
     /// `accuser` signed them with the key of its previous session, so a host that missed one would reject it as forged.
-    /// Only hosts in the state `suspect` count. They have outlasted the grace period, in which this host pinged them if
-    /// the accuser was distant, and their reports have not expired yet.
+    /// A distant accuser's suspicion is renewed only after its grace period, in which this host has pinged the suspect.
+    /// A dead host needs no suspicion.
     pub(super) fn renew_suspicions_by(&mut self, now: Timestamp, accuser: NodeId) {
         let cx = self.context(now);
-        let suspects: Vec<NodeId> = self
-            .roster
-            .iter()
-            .map(|(id, _)| id)
-            .filter(|id| self.roster.suspected_by(*id) == Some(accuser))
-            .filter(|id| cx.is_suspect(*id) && is_signing_successor(&cx, *id, cx.local_id))
-            .collect();
+        let mut suspects = Vec::new();
+        for (id, host) in self.roster.iter() {
+            if self.roster.suspected_by(id) != Some(accuser) || !is_signing_successor(&cx, id, cx.local_id) {
+                continue;
+            }
+
+            let is_in_grace_period = cx.state_of(id, host).is_available();
+            if cx.is_suspect(id) || is_in_grace_period && is_signing_successor(&cx, id, accuser) {
+                suspects.push(id);
+            }
+        }
 
         for id in suspects {
             if self.components.suspicions.allow_stale_suspicion_renewal(now) {
