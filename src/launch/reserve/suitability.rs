@@ -89,6 +89,7 @@ impl ReservationRequester {
                 && self.could_run_job(query, table, host)
                 && self.exceeded_limit(host).is_none()
         };
+        // The decision lasts: older hosts stay excluded even if the current ones become unavailable later.
         self.should_skip_older_hosts |= table.hosts.iter().filter(is_up_to_date_candidate).count() >= self.host_count;
 
         let mut older_hosts =
@@ -122,6 +123,8 @@ impl ReservationRequester {
 
     /// Fails if the request has amounts that the daemon of this host cannot pass on.
     pub(super) fn check_local_daemon(&self, table: &HostTable) -> Result<(), Failure> {
+        // A daemon that has not reported its cores has no metrics yet, so its missing policy does not show that it is
+        // old.
         let is_daemon_older =
             table.hosts.iter().any(|host| host.id == table.own && host.cores.is_some() && runs_older_version(host));
         let option = match (self.job.resources.cpus, self.job.resources.memory_mib) {

@@ -50,8 +50,10 @@ impl ReservationRequester {
 
     /// Registers the request if it has to queue. Returns whether it may ask hosts now.
     pub(super) fn enqueue_and_check_turn(&mut self, client: &mut Client) -> Result<bool, ClientError> {
+        // A job that needs no reservation queues only once it has had to wait.
         let must_queue = self.needs_reservation() || self.purpose == ReservationPurpose::Job && self.has_waited;
-        // A request whose time is up gets a last round, so that a short wait does not fail where no wait would succeed.
+        // A request whose time is up skips the queue for one last round. Otherwise a short `--wait` could fail where
+        // the same command without it succeeds.
         if !(self.has_local_queue && must_queue && self.may_wait()) {
             return Ok(true);
         }
@@ -73,6 +75,7 @@ impl ReservationRequester {
             let (mut subscription, position) = match self.subscribe_to_queue_updates(query) {
                 Ok((_, QueuePosition { has_turn: true, .. })) => break,
                 Ok(subscribed) => subscribed,
+                // The daemon refuses to queue the request, so no turn will come. The next round handles the refusal.
                 Err(error) if error.is_unsupported_request() || error.is_queue_full() => break,
                 Err(_) => {
                     thread::sleep(self.clamp_to_wait_limit(RECONNECT_DELAY_MIN));
@@ -80,6 +83,8 @@ impl ReservationRequester {
                 }
             };
 
+            // `Ok(false)` means that no event has arrived. The wait has two parts, so that the queue position is
+            // printed only if the first part passes without an event.
             let mut event = Ok(false);
             if !has_reported {
                 event = subscription.wait_for_event(self.clamp_to_wait_limit(message_due_at.since(clock::now())));

@@ -43,11 +43,13 @@ pub(crate) fn first_host_with_ssh_banner(
             continue;
         }
 
+        // No connection means that every host failed, or that one was chosen without a probe. Either result is final.
         if outcome.connection.as_ref().is_none_or(has_banner) {
             results.extend(outcome.results);
             return ProbeSummary { results, connection: outcome.connection };
         }
 
+        // The chosen host stayed silent. Count it as failed, and continue with the hosts that were not tried.
         let failed = outcome.results.into_iter().take_while(|result| *result != ProbeResult::NotTried);
         results.extend(failed.map(|result| if result == ProbeResult::Chosen { ProbeResult::NoBanner } else { result }));
     }

@@ -74,6 +74,7 @@ fn applicable_lines(lines: &[(String, String)], destination: &str) -> String {
         match keyword.as_str() {
             "host" => is_active = matches_patterns(value.split_whitespace(), destination),
             "match" => {
+                // Only `originalhost` is evaluated here. Any other condition is assumed to hold.
                 let conditions = value.to_ascii_lowercase();
                 let name = destination.to_ascii_lowercase();
                 is_active = match conditions.split_whitespace().collect::<Vec<_>>()[..] {
@@ -85,6 +86,7 @@ fn applicable_lines(lines: &[(String, String)], destination: &str) -> String {
                 }
             }
             _ if !is_active => {}
+            // The value is omitted, so that hosts which differ only in their `HostName` share a run.
             "hostname" if value != "%h" && !value.eq_ignore_ascii_case(destination) => text += "mapped\n",
             "canonicalizehostname" if value != "no" => return destination.to_owned(),
             "userknownhostsfile" if value.contains('%') => return destination.to_owned(),

@@ -130,7 +130,8 @@ impl EffectiveConfig {
 
         let format_proxy_reason = |name: &str| Some(format!("the connection uses {name}"));
         let format_direct_connection_reason = |name: &str| Some(format!("{name} requires ssh to connect by itself"));
-        // A killed master leaves its socket behind.
+        // With `ControlMaster yes` or `ask`, ssh does not use an existing master. The socket is tested by connecting,
+        // because a killed master leaves it behind.
         let has_control_master = !matches!(value("controlmaster"), Some("true" | "yes" | "ask"))
             && value("controlpath").is_some_and(|path| UnixStream::connect(path).is_ok());
         let skip_probe_reason = if is_set("proxyjump") {

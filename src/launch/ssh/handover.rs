@@ -148,7 +148,8 @@ fn run_as_proxy_command(shell: &Path, command: &str) -> Option<String> {
     (read_result.is_ok() && status.success()).then_some(output)
 }
 
-/// `peermon ssh-config keep`: keeps a connection open until ssh takes it, and then speeds up the login.
+/// `peermon ssh-config keep`: keeps a connection open until ssh takes it, and then speeds up the login with prompt TCP
+/// acknowledgements. Its stdout is the socket on which it listens.
 pub(crate) fn run_socket_passing_helper() -> Result<Exit, Failure> {
     // This process may outlive a short command, so it must not hold the caller's pipes or locks.
     background::close_inherited_files();

@@ -65,6 +65,7 @@ impl<'a> PlainLogins<'a> {
                 self.unverifiable_hosts.insert(host.name.to_owned());
                 continue;
             };
+            // A file outside `directory` causes an error below, so omit it if ssh accepts unknown keys anyway.
             if file.starts_with(directory) || !accepts_unknown_keys(&config.effective) {
                 let (lines, names) = additions.entry(file.clone()).or_default();
                 lines.push_str(&missing_lines);
@@ -105,6 +106,7 @@ impl<'a> PlainLogins<'a> {
         } else {
             self.known_hosts.find(&known_hosts::lookup_names(host.name, &by_name.effective), &by_name.effective)?
         };
+        // With no key to copy and equally strict checks, the destination is no worse off than the name.
         if trusted.is_empty() && by_name.effective.values(KEY_CHECK_KEYWORD).eq(config.values(KEY_CHECK_KEYWORD)) {
             return Ok(String::new());
         }
@@ -115,7 +117,8 @@ impl<'a> PlainLogins<'a> {
         if present.is_empty() && trusted.iter().all(|entry| entry.role == KeyRole::Authority) {
             self.unverifiable_hosts.insert(host.name.to_owned());
         }
-        // Hosts report their own addresses, so one must not get its key trusted for a machine that ssh knows already.
+        // Never add a key to a destination that already has one. Hosts report their own addresses, so a host could
+        // otherwise get its key trusted for another machine.
         if present.iter().any(|entry| entry.role == KeyRole::Host) {
             if present.is_disjoint(&trusted) && trusted.iter().any(|entry| entry.role == KeyRole::Host) {
                 console.warn(format_args!(

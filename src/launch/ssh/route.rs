@@ -156,6 +156,7 @@ impl Route {
         let address = address_in_family(host, effective.family);
         let destination = address.map_or(destination, |address| address.to_string());
         let route = Self::from_config(login, &destination, effective, address.into_iter().collect());
+        // The configuration was read for the advertised address, so it is dropped if `AddressFamily` selects another.
         let config = if address.is_none_or(|address| address == host.address) { route.config } else { None };
         Self { options: vec!["-o".into(), host_key_alias_option(host.name.as_str())], config, ..route }
     }
@@ -174,7 +175,8 @@ impl Route {
             return Self { name_status: NameStatus::Verified, ..route };
         }
 
-        // A member can list another host's address as its own, so ssh must connect to exactly the remembered one.
+        // If the lookup found nothing, use the address to which the name last resolved. No other advertised address
+        // will do, because a host can advertise another host's address as its own.
         let remembered_address = match (&login.known_names, answer.as_deref()) {
             (Some(names), None | Some([])) => {
                 names.addresses(host).into_iter().find(|address| effective.family.contains(address))
@@ -191,7 +193,8 @@ impl Route {
         let host_address = address.unwrap_or(host.address);
         let mut options = vec!["-o".into(), format!("HostName={host_address}").into()];
         if effective.host_key_alias.is_none() {
-            // While the name resolved, ssh stored the host's key under the name and any other port than the default.
+            // A remembered name with a non-default port has its key under `[NAME]:PORT`, where ssh stored it while the
+            // name resolved.
             let has_port = remembered_address.is_some() && effective.port != SSH_PORT;
             let alias = if has_port { format!("[{name}]:{}", effective.port) } else { name.to_owned() };
             options.extend(["-o".into(), host_key_alias_option(&alias)]);

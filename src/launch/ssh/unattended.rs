@@ -58,7 +58,8 @@ impl SshAgentState {
         }
 
         let listener = getsockopt(&socket, sockopt::PeerCredentials).ok();
-        // ssh-agent listens and then forks, and its parent exits. An sshd lives for as long as its socket.
+        // If the socket's creator has exited, the agent is local: ssh-agent forks after it listens, whereas an sshd
+        // lives as long as its socket.
         if listener.is_some_and(|listener| kill(Pid::from_raw(listener.pid()), None) == Err(Errno::ESRCH)) {
             return Self::Local;
         }

@@ -72,7 +72,8 @@ impl HostSettings {
         let mut lines = vec![format!("HostName {}", hostname.replace('%', "%%")), format!("HostKeyAlias {name}")];
         let mut config = ssh.config_for(ssh.alias, &lines);
 
-        // After `Match final`, the name also brings the host's RemoteCommand, and ssh then refuses any other command.
+        // With `Match final`, ssh also applies the `Host` blocks of the new `HostName`. A `RemoteCommand` there would
+        // make ssh refuse any other command, so turn it off unless it also applies with the host's address.
         let address_line = format!("HostName {}", host.address);
         if !accepts_command(&config)
             && let by_address = ssh.config_for(ssh.alias, slice::from_ref(&address_line))
@@ -86,14 +87,16 @@ impl HostSettings {
             config = ssh.config_for(ssh.alias, &lines);
         }
 
-        // ssh refuses a jump host that has the destination's name, but the gateway may be the best host.
+        // If `ssh -G` failed, use the address. ssh refuses a destination that has the name of its own jump host, which
+        // happens when the jump host is the best host.
         let is_name_refused = config.text.is_empty();
         if is_name_refused {
             lines[0] = address_line;
             config = ssh.config_for(ssh.alias, &lines);
         }
 
-        // If the plain name has no key, look where `ssh HOST` would. That needs a verified name or a `HostKeyAlias`.
+        // If no key is recorded under the host's name, replace the last line, `HostKeyAlias`, so that ssh looks where
+        // `ssh HOST` would. That needs a verified name, or the user's own `HostKeyAlias`.
         let is_key_recorded = has_host_key(name, &config);
         if !is_key_recorded && (is_verified || by_name.host_key_alias.is_some()) {
             let key_name = key_alias(name, &hostname, &by_name);
@@ -104,6 +107,8 @@ impl HostSettings {
             }
         }
 
+        // Copy the settings that differ between the host and the alias. If the alias's known-hosts files have the key,
+        // keep those files.
         let mut keywords = LOGIN_KEYWORDS.to_vec();
         if is_key_recorded {
             keywords.retain(|keyword| !keyword.ends_with("knownhostsfile"));
@@ -113,7 +118,8 @@ impl HostSettings {
         }
         keywords.retain(|keyword| by_name.values(keyword).ne(config.values(keyword)));
         if !keywords.is_empty() && !by_name.text.is_empty() {
-            // What the user has set for the alias itself takes precedence.
+            // Skip what the user has set for the alias itself: values that differ from the defaults, and keywords in
+            // its `Host` blocks.
             let alias_keywords = ssh.alias_keywords();
             let defaults = ssh.config_for(UNCONFIGURED_NAME, &lines);
             keywords.retain(|keyword| defaults.values(keyword).eq(config.values(keyword)));
@@ -180,6 +186,7 @@ fn key_alias(name: &str, hostname: &str, by_name: &EffectiveConfig) -> Option<St
     let mut known_hosts = KnownHosts::default();
     let plain_entries = known_hosts.find(&[name.to_owned()], by_name).unwrap_or_default();
     let usual_entries = known_hosts.find(&names, by_name).unwrap_or_default();
+    // The plain name wins if it has a host key, or if only it has any entry, such as a certificate authority.
     if plain_entries.iter().any(|entry| entry.role == KeyRole::Host || usual_entries.is_empty()) {
         return Some(name.to_owned());
     }

@@ -60,6 +60,7 @@ pub(crate) fn install(args: &AliasOptions, console: &Console) -> Result<Exit, Fa
         replace_private_file(&backup, &old_config).map_err(|error| failure_from_write_error(&backup, &error))?;
     }
 
+    // The `Include` comes first, because after a `Host` line it would apply only to that block.
     let new = [line.as_bytes(), b"\n", &old_config].concat();
     replace_private_file(&config, &new).map_err(|error| failure_from_write_error(&config, &error))?;
     Ok(Exit::Success)
@@ -122,6 +123,7 @@ pub(crate) fn remove(name: Option<&HostName>, console: &Console) -> Result<Exit,
     };
 
     let drop_ins = directory.drop_in_paths();
+    // Count the aliases that stay, which is none without a name. If all of them stay, the named one is not installed.
     let remaining_count =
         drop_ins.iter().filter(|path| name.is_some_and(|name| **path != directory.drop_in_path(name))).count();
     if let Some(name) = name
@@ -137,7 +139,7 @@ pub(crate) fn remove(name: Option<&HostName>, console: &Console) -> Result<Exit,
     }
 
     if remaining_count == 0 {
-        // Remove the Include before the files that it names.
+        // The last alias takes the `Include` line with it, before the files that the line names.
         remove_include(&directory)?;
     }
     for path in drop_ins.iter().filter(|path| name.is_none_or(|name| **path == directory.drop_in_path(name))) {
@@ -192,6 +194,7 @@ fn read_or_empty(path: &Path) -> Result<Vec<u8>, Failure> {
 
 /// Like [`atomic_file::replace`], but a new file gets mode 0600.
 fn replace_private_file(path: &Path, text: &[u8]) -> io::Result<()> {
+    // Create a missing file first, because `replace` keeps the mode of an existing one. Leave a dangling link in place.
     match fs::exists(path) {
         Ok(true) => {}
         Ok(false) | Err(_) if path.is_symlink() => {}

@@ -62,7 +62,8 @@ fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console
 
     let name = format!("{}:{pid_namespace}:{}", args.name, parent.identity);
     let path = directory.host_choices_dir().join(&name);
-    // ssh reads its configuration twice with CanonicalizeHostname.
+    // With `CanonicalizeHostname`, ssh reads its configuration twice. Give it the same pick again, moving the file back
+    // if it has been read.
     if path.exists() || fs::rename(directory.used_choices_dir().join(&name), &path).is_ok() {
         return Ok(Exit::Success);
     }
@@ -93,7 +94,8 @@ fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console
     atomic_file::write_unsynced(&path, &text).map_err(|error| failure_from_write_error(&path, &error))?;
     remove_expired_choice_files(directory, &pid_namespace, &path);
 
-    // If the ControlPath does not depend on the host, ssh ignores the pick and stays on the master's host.
+    // If a shared connection is open under a `ControlPath` that does not depend on the host, ssh uses it and ignores
+    // the pick. Otherwise record the choice, which may add pending load and store the sticky host.
     let will_ssh_ignore_choice =
         destination.settings.config.has_control_master && ssh.config_for(ssh.alias, &[]).has_control_master;
     if will_connect

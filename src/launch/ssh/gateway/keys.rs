@@ -42,6 +42,7 @@ pub(crate) fn print_known_hosts_lines(
         }
     }
 
+    // This exit code applies only if a host lacks a key. It is decided before the revoked keys are added.
     let exit = if hosts_by_key.is_empty() { Exit::Failed } else { Exit::Partial };
     hosts_by_key
         .extend(all_revoked_keys.into_iter().map(|key| (KnownHostsEntry { role: KeyRole::Revoked, key }, Vec::new())));
@@ -83,7 +84,7 @@ fn selectable_hosts<'t>(
         .iter()
         .filter(|host| !host.collector && is_trusted(host) && query.could_become_eligible(host, table))
     {
-        // The size of such a host is unknown, so it may well be outside the pool.
+        // Skip a host that has been down for over a day if a filter needs its size or labels, which are unknown.
         if host.is_long_gone() && query.needs_host_properties() {
             continue;
         }

@@ -44,6 +44,8 @@ pub(super) fn run(connection: &TcpStream) -> io::Result<()> {
 fn copy_until_closed(source: BorrowedFd<'_>, destination: BorrowedFd<'_>) -> nix::Result<()> {
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {
+        // Without flags, the destination reports only an error or a hang-up, which ends the copy even while the source
+        // is idle.
         let mut poll_fds = [PollFd::new(source, PollFlags::POLLIN), PollFd::new(destination, PollFlags::empty())];
         wait_until_ready(&mut poll_fds)?;
         if poll_fds[1].any() == Some(true) {

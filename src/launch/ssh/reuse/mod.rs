@@ -90,6 +90,7 @@ impl ConnectionReuse {
         let files: Vec<Vec<u8>> = ConfigFile::list(&login.options).iter().map(ConfigFile::read).collect();
         let key = connection_key(&(host.id.as_u64(), ssh.args(), &files, self.has_trusted_names_setting), config);
 
+        // The outer error is a failure of the pool's directory. The inner one says why this job cannot use the pool.
         let take_connection = || {
             let pool = Pool::open()?;
             let take_idle_connection =

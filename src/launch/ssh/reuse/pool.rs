@@ -85,6 +85,8 @@ impl Pool {
         let mut changed_at = Instant::now();
         loop {
             let mut pending_logins = Vec::new();
+            // Take the first slot that has neither a socket nor a lock. After passing too many logins in progress, stop
+            // and wait instead, unless they have stalled.
             for index in 0.. {
                 let name = format!("{key}.{index}");
                 if self.0.join(&name).exists() {
@@ -92,6 +94,7 @@ impl Pool {
                 }
                 match self.try_lock(&name)? {
                     Some(slot) if !slot.socket.exists() => return Ok((slot, None)),
+                    // A login has completed in this slot since the check above.
                     Some(_) => {}
                     None => pending_logins.push(index),
                 }

@@ -94,6 +94,8 @@ impl<'a> HostChooser<'a> {
 
         let mut previous_failure = None;
         if let Some(record) = previous_choice {
+            // The outer result says whether the host is worth trying, and the inner one whether the connection
+            // succeeded.
             match self.check_previous_host(record, &table).map(|host| try_connect(&[&host])) {
                 Ok(Ok(connected)) => return Ok(connected),
                 Ok(Err(failure)) => {
@@ -126,6 +128,7 @@ impl<'a> HostChooser<'a> {
 
         let same_name_hosts = table.hosts.iter().filter(|host| host.name == record.name);
         let has_open_connection = record.idle_time.is_none();
+        // Of several hosts with that name, prefer a live one, and then the one with the stored address.
         match same_name_hosts.min_by_key(|host| (!host.state.is_available(), host.address != record.address)) {
             None if has_open_connection || table.up_seconds < GOSSIP_CONVERGENCE_SECONDS => {
                 Ok(placeholder_host(record))
