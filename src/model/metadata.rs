@@ -146,7 +146,8 @@ pub struct OriginProof {
 }
 
 impl HostMetadata {
-    /// Returns the total size of the variable-length fields.
+    /// Estimates the encoded size of the variable-length fields. Each address counts as IPv6, plus a byte for its
+    /// header.
     #[must_use]
     pub(super) fn variable_fields_len(&self) -> usize {
         let proof_len = self.signed.as_ref().map_or(0, |_| size_of::<OriginProof>() + 2);

@@ -60,11 +60,13 @@ impl NetworkList {
         if let Ok(address) = IpAddr::from_str(text) {
             return Ok(IpNet::from(address.to_canonical()));
         }
+        // A netmask, as in `10.0.0.0/255.0.0.0`.
         if let Some((address, mask)) = text.split_once('/') {
             let (address, mask) = address.parse().ok().zip(mask.parse().ok()).ok_or_else(error)?;
             return Ipv4Net::with_netmask(address, mask).map(|net| IpNet::V4(net.trunc())).map_err(|_| error());
         }
 
+        // A prefix of whole octets: `130.58`, `130.58.` and `130.58.*.*` all mean `130.58.0.0/16`.
         let mut parts: Vec<&str> = text.strip_suffix('.').unwrap_or(text).split('.').collect();
         if parts.len() > 4 {
             return Err(error());

@@ -82,6 +82,8 @@ impl KerberosTicket {
     /// Writes the ticket to a new file cache.
     pub fn export(&self, path: &Path) -> io::Result<Self> {
         let cache = file_cache(path);
+        // Copy a file cache directly, and any other with `kvno`. Reading the copy decides success; `cause` only
+        // explains a failure.
         let cause = if let Some(file) = self.cache.strip_prefix("FILE:").or_else(|| self.cache.strip_prefix("DIR::")) {
             atomic_file::write_unsynced(path, fs::read(file)?)?;
             "the copy is unreadable".to_owned()

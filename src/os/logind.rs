@@ -58,9 +58,11 @@ impl LogoutPolicy {
     pub fn detect() -> Self {
         let user = processes::user_name(privileges::current_uid());
         let cgroup = read_cgroup("self");
+        // Leave a unit of the user's service manager whenever possible. Leave a system unit only if the user lingers,
+        // because that manager may otherwise stop first.
         let should_leave_unit = is_under_user_manager(&cgroup) || is_in_system_unit(&cgroup) && is_lingering();
         if should_leave_unit && SCOPE_OPTIONS.is_some() {
-            // A service, or a terminal's scope, is stopped with all its processes, even if the user lingers.
+            // Staying is unsafe even if the user lingers, because a unit is stopped with all its processes.
             Self::SurvivesInUserScope
         } else if !is_in_login_session(&cgroup) || !is_killed_at_logout(&user, get_logind_property) {
             Self::Survives
@@ -113,10 +115,11 @@ pub fn move_to_own_scope() -> io::Result<()> {
     busctl.args(["StartTransientUnit", "ssa(sv)a(sa(sv))", &scope, "fail"]);
     busctl.args(["2", "PIDs", "au", "1", &pid, "OOMPolicy", "s", "continue", "0"]);
     let reply = tool::run_ignoring_status(&mut busctl, tool::DEFAULT_TIMEOUT)?;
-    // Versions that reject the property stop no scope after a kill.
+    // A systemd that rejects `OOMPolicy` does not stop scopes after an out-of-memory kill, so no move is needed.
     if reply.contains("OOMPolicy") {
         return Ok(());
     }
+    // On success, systemd replies with the path of a job, which moves the process a little later.
     if !reply.contains("/job/") {
         return Err(io::Error::other(reply.trim()));
     }
@@ -216,6 +219,7 @@ fn get_logind_property(name: &str) -> String {
 
 fn is_killed_at_logout(user: &str, get_property: impl Fn(&str) -> String) -> bool {
     let contains_user = |list: &str| list.contains(&format!("\"{user}\""));
+    // busctl prints an empty list as `as 0`, and a true flag as `b true`.
     let read_kill_only_users =
         || Some(get_property("KillOnlyUsers")).filter(|user_list| !user_list.is_empty() && user_list != "as 0");
     // Both lists override KillUserProcesses, and the exclusions come first (logind.conf(5)).

@@ -47,7 +47,8 @@ impl FromStr for Pattern {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        // The glob crate gives `**` a meaning for paths, and knows only `!` for negation.
+        // Reduce `**` to `*` and write `[^` as `[!`, because the glob crate treats `**` as a path pattern and negates
+        // only with `!`.
         let mut chars: Vec<char> = text.to_lowercase().replace("[^", "[!").chars().collect();
         chars.dedup_by(|a, b| *a == '*' && *b == '*');
 

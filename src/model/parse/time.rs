@@ -100,6 +100,8 @@ fn parse_relative(text: &str, now: Timestamp, direction: TimeDirection) -> Optio
 /// A day, a time of day or both, in the time zone of `now`.
 fn parse_calendar_times(text: &str, now: &Zoned) -> Option<Vec<Timestamp>> {
     let text = text.replace(" am", "am").replace(" pm", "pm");
+    // A `t` after a digit separates date and time, as in `2027-01-15t08:00`. Any other belongs to a word such as
+    // `today`.
     let words: Vec<&str> = match text.split_once('t') {
         Some((date, time)) if date.ends_with(|char: char| char.is_ascii_digit()) => vec![date, time.trim()],
         Some(_) | None => text.split_whitespace().collect(),

@@ -129,6 +129,7 @@ pub fn read(
     }
 
     let mode = metadata.mode() & 0o7777;
+    // Only the owner may have any permission, except that the trusted group may read.
     let allowed_group_read_bit = if trusted.gid == Some(metadata.gid()) { 0o040 } else { 0 };
     if mode & 0o077 & !allowed_group_read_bit != 0 {
         return Err(SecretError::TooPermissive { path: path.into(), mode, fix: fix() });

@@ -185,6 +185,7 @@ pub fn choose_advertised_addresses(
 ) -> Result<AdvertisedAddresses, AdvertiseError> {
     let inet6 = routes::inet6_addresses();
     let mut interface_ips = local_addresses();
+    // Ignore each short-lived IPv6 address whose interface also has a stable one.
     interface_ips.retain(|local| stable_substitute(local.address, &inet6).is_none());
 
     let address = match preference {
@@ -319,6 +320,7 @@ fn auto_select_address(
         return Ok(*address);
     }
 
+    // Rule 4. Without any usable address, the error names the missing network instead of the seeds.
     let has_network = interface_ips.iter().any(LocalAddress::is_usable);
     match (has_unresolved_seeds, peers.first()) {
         (true, _) if has_network => Err(AdvertiseError::Unresolved),

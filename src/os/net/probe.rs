@@ -203,6 +203,8 @@ impl ParallelProbes {
                 queue.addresses.clear();
             }
 
+            // Start the next attempt if one is due. If nothing is left to start or to wait for, choose the host that
+            // needs no probe, if any. Otherwise wait for the attempts in progress.
             if !queue.is_empty() && self.next_attempt_at().is_none_or(|due| due <= Instant::now()) {
                 self.start_next_attempt(&mut queue);
             } else if self.attempts.is_empty() {
@@ -294,6 +296,8 @@ impl ParallelProbes {
         }
 
         let now = Instant::now();
+        // Give up connections that were not established in time. Established ones stay, because a banner may still
+        // come.
         let has_timed_out = |attempt: &ProbeConnection| attempt.deadline(connect_timeout) <= now;
         self.attempts.retain(|attempt| attempt.is_connected || !has_timed_out(attempt));
 

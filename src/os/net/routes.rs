@@ -51,7 +51,8 @@ impl Route {
         self.is_directly_connected() && address & self.mask == self.network
     }
 
-    /// The source address that this host uses on the route.
+    /// The source address that this host uses on the route. Connecting a UDP socket reveals it without sending
+    /// anything.
     fn source_address(&self) -> Option<Ipv4Addr> {
         let first_host_address =
             if self.mask.is_broadcast() { self.network.to_bits() } else { self.network.to_bits() + 1 };
@@ -181,7 +182,7 @@ fn assign_interfaces(
         };
         let scored_routes =
             routes.iter().zip(source_addresses).map(|(route, source)| (route_score(route, *source), route));
-        // Among equals, the first wins.
+        // The list is reversed so that the first of equal routes wins: `max_by_key` returns the last.
         let best = scored_routes
             .rev()
             .filter(|((is_source, is_in_subnet, _), _)| *is_source || *is_in_subnet)

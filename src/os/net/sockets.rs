@@ -349,7 +349,7 @@ impl GossipSocket {
 
     fn send(&self, source: Option<IpAddr>, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
         match self.send_once(source, to, bytes) {
-            // The error concerns an earlier datagram, and this one has not been sent yet.
+            // Try once more. The kernel reports an earlier datagram's ICMP error by failing the next send.
             Err(Errno::ECONNREFUSED | Errno::EHOSTUNREACH | Errno::ENETUNREACH | Errno::EINTR) => {
                 Ok(self.send_once(source, to, bytes)?)
             }

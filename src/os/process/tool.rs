@@ -84,7 +84,7 @@ pub(crate) fn timeout_error(timeout: Duration) -> io::Error {
     io::Error::new(ErrorKind::TimedOut, format!("timed out after {} s", timeout.as_secs()))
 }
 
-/// Reads stdout and stderr to their ends. Returns `None` at the deadline.
+/// Reads stdout and stderr to their ends, closing a stream that reaches the size limit. Returns `None` at the deadline.
 fn read_streams(child: &mut Child, deadline: Instant) -> io::Result<Option<[Vec<u8>; 2]>> {
     let pipes = [child.stdout.take().map(OwnedFd::from), child.stderr.take().map(OwnedFd::from)];
     let mut streams = [Vec::new(), Vec::new()];
