@@ -32,7 +32,8 @@ impl Avoidance {
     #[must_use]
     pub fn after_decline(self, now: Timestamp, pause: Duration, blame: Blame) -> Self {
         let until = unix_seconds(now.after(pause.min(FAILING_HOST_RECHECK_INTERVAL)));
-        // Another launch may have recorded a later answer first.
+        // Keep a record that lasts longer and has more blame, because another process may have stored a later answer
+        // first.
         if self.until > until && self.blame > blame {
             return self;
         }

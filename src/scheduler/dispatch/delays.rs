@@ -99,6 +99,8 @@ impl Delays {
             delay.failure_count += 1;
         }
 
+        // Track since when each host has rejected the jobs. A host that did not reject them this time, even one that is
+        // down, starts over. There is a deadline only while all hosts reject them, counted from the last to begin.
         for host in rejections.keys() {
             delay.rejected_since.entry(host.clone()).or_default();
         }
@@ -164,7 +166,7 @@ impl Delays {
     /// Returns the job whose check should start now. `is_running` says whether a job has a launch process.
     pub fn take_due_check(&mut self, now: Timestamp, is_running: impl Fn(JobId) -> bool) -> Option<JobId> {
         for delay in self.groups.values_mut() {
-            // The check was stopped, or its job was cancelled.
+            // Repeat a check that has no process any more, because it was stopped or its job was cancelled.
             if matches!(delay.state, State::CheckingSince(_)) && !is_running(delay.job) {
                 delay.state = State::WaitingUntil(now);
             }

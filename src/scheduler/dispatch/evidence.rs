@@ -72,6 +72,7 @@ impl<F: Fn(&Placement) -> Progress> SimilarJobs<'_, F> {
         }
 
         let age = on_host().next().map_or(Duration::ZERO, |placement| now.since(placement.at));
+        // A *witness* is a job on another host that may count as evidence; `Since` says how recent it must be.
         let is_witness = |placement: &Placement| {
             // A job that was submitted after this one does not count, because it may be the corrected version.
             let has_overtaken = since == Since::FailingJobs && placement.submitted_at > self.submitted_at;
@@ -88,6 +89,7 @@ impl<F: Fn(&Placement) -> Progress> SimilarJobs<'_, F> {
             let starts = starts_by_host.entry(placement.host).or_default();
             starts.push(placement.at);
             let ended_count = ended_counts.entry(placement.host).or_default();
+            // Stop looking up a host's jobs after its four newest ended ones, because lookups are slow.
             if *ended_count > STREAK_LENGTH_MIN {
                 continue;
             }

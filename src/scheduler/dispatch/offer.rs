@@ -57,6 +57,7 @@ impl Offer<'_> {
         if policy.is_suspected(now, self.host) && has_evidence(Since::FailingJobs) {
             policy.record_evidence(self.host);
         }
+        // The default has `has_other_host` unset, which makes the host accept the job.
         if !policy.may_decline(now, self.host, self.possible_hosts, self.host_count) {
             return SweepJob { lacks_evidence: true, ..SweepJob::default() };
         }

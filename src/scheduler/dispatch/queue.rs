@@ -229,6 +229,8 @@ impl Dispatcher {
             }
             LaunchResult::Blocked(obstacle) => self.delay(now, id, obstacle),
             LaunchResult::Crashed(obstacle) => {
+                // A crashed launch is repeated until the job reaches the limit. A crashed check delays the group at
+                // once.
                 job.crash_count = job.crash_count.saturating_add(1);
                 let was_check = self.delays.cause(group).is_some();
                 if was_check || job.crash_count >= LAUNCH_CRASHES_MAX {
@@ -259,6 +261,7 @@ impl Dispatcher {
         }
     }
 
+    /// Separates a job whose obstacle is its own, and lets the rest of its group try again.
     fn move_to_own_group(&mut self, id: JobId) {
         let Some(job) = self.jobs.get_mut(&id) else { return };
         let group = mem::replace(&mut job.queued.group, id.as_u64());
@@ -280,6 +283,7 @@ impl Dispatcher {
         }
     }
 
+    /// Shares the limited launch processes among the jobs that have a turn or a launch, except those that are delayed.
     fn assign_launches(&mut self, now: Timestamp, turns: &BTreeSet<JobId>) {
         let mut jobs: Vec<&WaitingJob> = turns.union(&self.launches).filter_map(|id| self.jobs.get(id)).collect();
         jobs.retain(|job| self.delays.cause(job.queued.group).is_none());

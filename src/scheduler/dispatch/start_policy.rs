@@ -159,6 +159,8 @@ impl StartPolicy {
             *count <= limit
         };
 
+        // Some failures count as temporary: a host's first few disconnections or failures to hold its grant, and failed
+        // lookups if the job is queued or has already run somewhere.
         let failure = match failure {
             StartFailure::Disconnected if is_within(&mut counts.disconnects, UNEXPLAINED_DISCONNECTS_MAX) => {
                 StartFailure::Temporary
@@ -194,6 +196,7 @@ impl StartPolicy {
                 _,
             )
             | (StartFailure::LoginHung, StartMode::Foreground) => {
+                // These count as failed logins, including a temporary failure if the job may not wait.
                 counts.has_login_failed = true;
                 counts.is_key_unknown = failure == StartFailure::UnknownHostKey;
                 if self.has_too_many_failed_logins() { NextStep::Fail } else { NextStep::Exclude }
@@ -223,6 +226,7 @@ impl StartPolicy {
             NextStep::Retry => {}
             NextStep::Wait => {
                 failures.outages = failures.outages.saturating_add(1);
+                // Keep the start of the outage, which `exclude_until` clears.
                 let since = failures.unreachable_since.unwrap_or(now);
                 failures.exclude_until(now.after(Backoff::UNREACHABLE.pause(failures.outages)));
                 failures.unreachable_since = Some(since);
@@ -266,6 +270,7 @@ impl StartPolicy {
         failures.exclude_until(now.after(Backoff::WORKER.pause(count).max(min_pause)));
     }
 
+    /// Zero once the host's latest exclusion has been over for `WORKER_FAILURE_EXPIRY`.
     pub fn worker_failure_count(&self, now: Timestamp, host: NodeId) -> u32 {
         if self.is_excluded(now.before(WORKER_FAILURE_EXPIRY), host) { self.failures(host).worker_failures } else { 0 }
     }
@@ -322,7 +327,7 @@ impl StartPolicy {
         self.failures(host).excluded_until == Some(NEVER)
     }
 
-    /// Returns true once after a temporary exclusion of `host` has ended.
+    /// Returns true once after a temporary exclusion of `host` has ended, so that the caller probes its sshd again.
     pub fn mark_reprobed_if_due(&mut self, now: Timestamp, host: NodeId) -> bool {
         let Some(failures) = self.hosts.get_mut(&host) else { return false };
         let is_due = !failures.has_been_reprobed && failures.excluded_until.is_some_and(|until| until <= now);
@@ -361,6 +366,7 @@ impl StartPolicy {
         let mut ranks: Vec<_> = usable_hosts.map(|host| rank(*host)).collect();
         ranks.sort_unstable();
 
+        // The job must tolerate the worst of its `count` best hosts, and avoids only those that are worse still.
         let Some(tolerated) = ranks.get(count.saturating_sub(1)) else { return Vec::new() };
         hosts.iter().copied().filter(|host| rank(*host) > *tolerated).collect()
     }

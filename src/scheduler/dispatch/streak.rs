@@ -79,6 +79,8 @@ pub fn pause(starts: &[Start], now: Timestamp, job: SweepJob) -> Option<(Duratio
     if !job.has_other_host {
         return None;
     }
+    // `running` are the jobs that started after the last failed one. `streak` is the unbroken run of failures that ends
+    // with it. Without three failures there, the host accepts the job.
     let (earlier, running) = starts.split_at(starts.iter().rposition(|start| start.failed_at.is_some())? + 1);
     let streak = earlier.rsplit(|start| start.failed_at.is_none()).next()?;
     let short_pause_end = streak.get(STREAK_LENGTH_MIN - 1)?.failed_at?.after(SHORT_PAUSE);
@@ -93,6 +95,7 @@ pub fn pause(starts: &[Start], now: Timestamp, job: SweepJob) -> Option<(Duratio
         None => (short_pause_end, Blame::Suspected),
     };
 
+    // The first three arms apply while a job runs after the streak, and the others while none does.
     match running.first().map(|trial| now.since(trial.started_at)) {
         Some(age) if age >= QUICK_FAILURE_TIME_MAX => None,
         Some(_) if due_at <= now && blame == Blame::Suspected && job.lacks_evidence => None,

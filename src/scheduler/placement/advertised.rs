@@ -46,6 +46,7 @@ impl RecentPlacements {
     pub fn record(&mut self, now: Timestamp, placements: &AdvertisedJobs) -> bool {
         let is_parallel = placements.is_parallel;
         for &(target, jobs) in &placements.jobs {
+            // Placements of the same kind on one host within two seconds share an entry.
             let mut latest = self.entries.iter_mut().filter(|entry| now.since(entry.placed_at) < TOKEN_REFILL_INTERVAL);
             match latest.find(|entry| entry.target == target && entry.is_parallel == is_parallel) {
                 Some(entry) => entry.jobs = entry.jobs.saturating_add(jobs),
@@ -137,6 +138,8 @@ pub fn remote_pending_jobs<'a>(
     hosts: impl Iterator<Item = NodeId> + Clone,
 ) -> BTreeMap<NodeId, f64> {
     let mut jobs_by_host = BTreeMap::new();
+    // Use a peer's summary if it has one, up to `SUMMARIES_MAX`, and otherwise its list. A withdrawn parallel job has a
+    // count of zero, but still counts as `TRACE_JOB_COUNT`, so that an equally good host is preferred.
     let mut summary_count = 0;
     for (placements, report_age) in reports {
         if let Some(summary) = &placements.summary

@@ -140,6 +140,7 @@ impl DnsSelection {
         };
 
         let published_count = deduplicated_hosts.iter().filter(|ranked| is_published(ranked)).count();
+        // The name's current size counts in step 4 only if every published address is still eligible.
         let current_count = published.is_subset(&seen).then_some(published_count);
         let count = self.order_for_name(policy, &mut deduplicated_hosts, current_count);
 
@@ -147,7 +148,8 @@ impl DnsSelection {
         let (mut chosen, mut additions): (Vec<_>, Vec<_>) = best.iter().copied().partition(is_published);
         let mut published_hosts_to_remove: Vec<RankedHost<'a>> = rest.iter().copied().filter(is_published).collect();
 
-        // Step 7.
+        // Step 7. Each published host that would be removed, cheapest first, may displace the costliest remaining
+        // addition. `rest[0]` is the first host without a place.
         additions.sort_by(compare_by_cost);
         published_hosts_to_remove.sort_by(compare_by_cost);
         for removal in published_hosts_to_remove {
@@ -269,7 +271,8 @@ impl DaemonHealth {
             return Some(UnreliableTableReason::Isolated);
         }
 
-        // The daemon's own metrics are always fresh, so they do not show that it hears its peers.
+        // The table is stale if every eligible peer is late. The daemon's own host is ignored, because it is always
+        // fresh.
         let mut others = eligible.iter().filter(|ranked| ranked.host.id != self.local_id).peekable();
         let are_all_peers_late = others.peek().is_some() && others.all(|ranked| ranked.host.state == HostState::Late);
         are_all_peers_late.then_some(UnreliableTableReason::AllStale)

@@ -222,17 +222,21 @@ impl Expression {
     /// Whether this could ever evaluate to `wanted_result` on `host`. Returns true if that is uncertain.
     fn could_evaluate_to(&self, wanted_result: bool, host: &HostView) -> bool {
         match self {
+            // A true `&&` and a false `||` need every part to have that result. In the other two cases, one part is
+            // enough.
             Self::All(parts) | Self::Any(parts) if matches!(self, Self::All(_)) == wanted_result => {
                 parts.iter().all(|part| part.could_evaluate_to(wanted_result, host))
             }
             Self::All(parts) | Self::Any(parts) => parts.iter().any(|part| part.could_evaluate_to(wanted_result, host)),
             Self::Not(part) => part.could_evaluate_to(!wanted_result, host),
+            // An idle host can have at most its total memory available.
             Self::Compare(name, comparison @ (Comparison::Greater | Comparison::AtLeast), literal)
                 if wanted_result && name.is_field(memory_available::FIELD_NAME) =>
             {
                 let total = |mib: u32| HostValue::Number((u64::from(mib) << 20) as f64, Unit::Bytes);
                 host.memory_total_mib.is_none_or(|mib| total(mib).compare(*comparison, literal) == Some(true))
             }
+            // Only a known value that never changes can rule the result out.
             Self::Truthy(name) | Self::Has(name) | Self::Compare(name, ..) | Self::In(name, _) => {
                 !name.is_static_field()
                     || name.resolve(host) == HostValue::Unknown

@@ -119,6 +119,7 @@ fn tokenize(text: &str) -> Result<Vec<(usize, Token)>, FilterError> {
                 index += 1;
                 tokens.push((start, Token::Quoted(word)));
             }
+            // Brackets belong to the word with all that they contain, such as the comma in `node[1,3]`.
             char if is_word_char(char) || char == '[' => {
                 while chars.get(index).is_some_and(|char| is_word_char(*char) || *char == '[') {
                     if chars[index] == '[' {
@@ -224,6 +225,7 @@ impl Parser<'_> {
             if function_name == "has" {
                 return Ok(Expression::Has(parse_name(&argument, start)));
             }
+            // An invalid request is recorded as an error, and becomes an empty `||`, which matches no host.
             return Ok(argument.parse::<GpuRequest>().map(Expression::Gpus).unwrap_or_else(|error| {
                 self.record_value_error(start, &error);
                 Expression::Any(Vec::new())
