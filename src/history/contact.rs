@@ -44,7 +44,7 @@ impl ContactTracker {
     /// has had time to recover.
     pub fn start_step(&mut self, step: u64, live_hosts: impl Iterator<Item = NodeId>) {
         let Some(contact) = self.latest else { return };
-        // Peers expire after a day, which does not end an isolation.
+        // The count is frozen during an isolation from several peers, or their expiry after a day would seem to end it.
         if !contact.is_isolated || self.peer_count <= 1 {
             self.peer_count = live_hosts.filter(|id| *id != contact.local_id).count();
         }

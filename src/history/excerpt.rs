@@ -224,12 +224,15 @@ impl History {
                 // A report that the host was up wins if it comes from the host itself, which may have been cut off. It
                 // also wins against the host's own record of being down, which may start too early.
                 let is_own_account = run.source == Some(id) || self.contact.local_id() == Some(id);
-                // An older daemon has a log for each address, in which the host is down while it uses another.
+                // A source may also correct its own report of an outage. An older daemon has a log for each of the
+                // host's addresses, and shows the host as down at those that it is not using.
                 let is_other_address =
                     run.source == source && presence.at(run.steps.start).steps.start <= segment.steps.start;
                 let knows_better = status == Status::Up && (source == Some(id) || is_own_account || is_other_address);
+                // Two observers differ by a few steps at the ends of a real outage. A better witness therefore
+                // overrides an outage of up to 30 s only if it follows time from that witness, or lies inside the
+                // segment.
                 let is_continued = presence.at(run.steps.start.saturating_sub(1)).source == source;
-                // At the ends of a real outage, two observers differ by a few steps.
                 let is_inside = segment.steps.start < run.steps.start
                     && (run.steps.end < segment.steps.end || run.steps.end == wanted.end);
                 explains_outage || knows_better && (is_continued || is_inside || length(&run.steps) > STARTUP_STEPS)
@@ -268,7 +271,8 @@ impl History {
             return log.presence.runs(event.step..event.step + STEPS_PER_CELL + 1).any(|run| run.source == source);
         }
 
-        // An older peer may have supplied the readings without the events.
+        // Where the whole lab is not known yet, a period from any peer will do, because an older peer supplies readings
+        // without events.
         let is_gap = self.coverage.at(event.step).status == Status::Unknown;
         log.presence.runs(nearby).any(|run| run.source == source || is_gap && run.source.is_some())
     }

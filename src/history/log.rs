@@ -105,6 +105,8 @@ impl HostLog {
                 Some(EventKind::Back)
             }
             (Some(_), EventKind::Joined | EventKind::Back) => Some(EventKind::Undrained),
+            // A first change is dropped if the host was known well before it `joined`, or if a peer saw it up just
+            // before it came `back`.
             (None, EventKind::Joined) if self.presence.start() + STARTUP_STEPS < event.step => None,
             (None, EventKind::Back) if before.status == Status::Up && before.source.is_some() => None,
             _ => Some(event.kind),
@@ -146,6 +148,8 @@ impl HostLog {
             _ => run.steps.end,
         };
         let next = self.presence.at(end);
+        // The departure is merely early if the host stopped being up within the error of its date. It moves only if the
+        // time before or after that point was fetched, and so had another observer.
         let is_early = if is_own_account {
             end <= event.step + STEPS_PER_CELL + STARTUP_STEPS
         } else {
@@ -180,6 +184,7 @@ impl HostLog {
             kind if kind != previous.kind => false,
             EventKind::Recovered => true,
             EventKind::Unreachable => previous.step >= run_start,
+            // A problem is not new within five minutes of its previous event, or of the start of the run.
             _ => event.step < run_start.max(previous.step) + STEPS_PER_CELL,
         }
     }

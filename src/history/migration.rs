@@ -244,6 +244,7 @@ fn add_archived_presence(log: &mut HostLog, hours: &[u8], end_hour: u64) {
         let hour = slot_around(hour * STEPS_PER_HOUR, STEPS_PER_HOUR);
         let down = u64::from(byte >> 4) * STEPS_PER_CELL;
         let observed = (u64::from(byte & 0xf) * STEPS_PER_CELL + down).min(STEPS_PER_HOUR);
+        // The observed part of an hour is placed at its end if the hour follows a gap.
         let follows_gap = log.presence.at(hour.start - 1).status == Status::Unknown;
         let start = if follows_gap { hour.end - observed } else { hour.start };
 

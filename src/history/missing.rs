@@ -102,7 +102,8 @@ fn saw_failure(witness: &HostLog, end: u64) -> bool {
         return true;
     }
 
-    // An isolated daemon suspects no peer, so its table shows them as alive for several more intervals.
+    // The witness was isolated if its last isolation event in the hour up to `end` is a warning. That event precedes
+    // `end`, because an isolated daemon shows its peers as alive for several more intervals.
     let earlier = witness.stored_events.since(end.saturating_sub(STEPS_PER_HOUR)).take_while(|event| event.step <= end);
     let last_isolation = earlier.filter(|event| event.problem_name() == "isolated").last();
     if last_isolation.is_some_and(|event| event.kind == EventKind::Problem(Severity::Warning)) {

@@ -129,6 +129,8 @@ impl Presence {
             return self.continue_through(steps);
         }
 
+        // Only the run that contains the start must be split. Runs are stored by their ends, so the one that contains
+        // the end shrinks by itself.
         let replaced = self.index_at(steps.start)..self.index_at(steps.end);
         let cut = self.run(replaced.start);
         let remainder = (steps.start as u32, cut.status, cut.source.map(|id| *id.as_bytes()));
@@ -162,6 +164,7 @@ impl Presence {
     /// Shortens a full list, at the expense of its older half. It joins two runs that differ only in their source, or
     /// else drops a run of less than five minutes, or else forgets the oldest run.
     fn drop_detail(&mut self) {
+        // Removing a run gives its time to the next one, which then has its index.
         let mut older = 1..RUNS_MAX / 2;
         if let Some(index) = older.clone().find(|index| self.0[*index].1 == self.0[index + 1].1) {
             let (.., source) = self.0.remove(index);

@@ -230,12 +230,14 @@ impl History {
         hosts
     }
 
-    /// The hosts at `step`, which is before the last day, with the metrics of that hour. Retired hosts are omitted.
+    /// The hosts at `step`, which is before the last day, with the metrics of that hour.
     fn archived_snapshot_at(&self, step: u64, ended_seconds: u64) -> Vec<HostHistory> {
         let hour = slot_around(step, STEPS_PER_HOUR);
         let day_before = hour.start.saturating_sub(u64::from(DAY_HOURS) * STEPS_PER_HOUR)..hour.end;
         let mut hosts = Vec::new();
         for timeline in self.timelines().values() {
+            // Show a host that was known at `step` and still has a ring, which means that it has been up within the
+            // last day. Show any other only if it was up in that hour or the 24 before.
             let is_listed = timeline.ring().is_some() && timeline.presence.start() <= step;
             if !is_listed && timeline.presence.count(day_before.clone(), Status::Up) == 0 {
                 continue;

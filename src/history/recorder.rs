@@ -119,6 +119,7 @@ impl Recorder {
                 self.copies.push((new_role, file.into_bytes()));
             }
         }
+        // `Previous` is written first, because the chosen file may be the old `SetAside`, which is overwritten next.
         self.copies.sort_by_key(|(role, _)| *role);
         Ok(())
     }
@@ -172,6 +173,8 @@ impl Recorder {
         self.start_wall_seconds_before_jump = Some(before);
         self.written_end = None;
         self.next_event_write_step = 0;
+        // Nothing is dated again if the daemon started without a current file, or if it continues a file and the jump
+        // comes after `CORRECTION_PERIOD`.
         if self.latest_role.is_none() || self.is_continued && elapsed > CORRECTION_PERIOD {
             return Ok(());
         }
@@ -192,24 +195,30 @@ impl Recorder {
 
     /// Adds what this daemon has observed since its start to `past`. What it has fetched is fetched again.
     fn append_own_observations(&self, mut past: History) -> Result<History, RestoreError> {
+        // The two histories number their steps differently, and `past` may know this host by an earlier id.
         let start = self.history.step_at(self.started_at);
         let new_start = past.step_at(self.started_at);
         past.start_times = self.history.start_times;
         let Some(local_id) = self.history.contact.local_id() else { return Ok(past) };
         let local_id = self.history.logs.get(&local_id).map_or(local_id, |log| past.stored_id(local_id, &log.name));
 
+        // Log any downtime before this start. Then replay the observations as one complete journal entry (all hosts),
+        // renumbered for `past`.
         past.record_own_absence(local_id, new_start);
         let steps = start..self.history.sampled_end;
         let entry = self.history.encode_journal_entry(steps, new_start as i64 - start as i64, true);
         past.replay(&entry).map_err(|_| RestoreError::Damaged)?;
 
-        // A daemon that started without its past could not log its return.
+        // If the events still show this host as down after the start, add its return. A daemon that started without its
+        // past could not log it.
         let mut events = past.logs.get(&local_id).map(|log| log.events()).unwrap_or_default();
         events.retain(|event| event.state().is_some() && event.step <= new_start + 1);
         if events.last().is_some_and(Event::is_departure) {
             past.store_event(local_id, Event { step: new_start, kind: EventKind::Back, reason: "" });
         }
 
+        // Derive the hosts' current states last, when all events are stored. Sampling then continues, and as after a
+        // restart, hosts that appear in the next 30 s get no `joined` event.
         past.adopt_logged_states();
         past.is_sampling = true;
         past.startup_end_step = past.step + STARTUP_STEPS;

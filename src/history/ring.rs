@@ -198,7 +198,8 @@ impl MetricRingBuffer {
         if count == 0 { (MISSING_SAMPLE, MISSING_SAMPLE) } else { (metric.encode(sum / f64::from(count)), max) }
     }
 
-    /// The encoded mean and maximum of `steps`, or of their whole cell if the samples are gone.
+    /// The encoded mean and maximum of `steps`, which lie in one cell. A part of a cell is computed from its samples,
+    /// or gets the values of the whole cell if it has none left.
     pub fn read(&self, metric: Metric, steps: &Steps, latest_step: u64, aggregate_count: usize) -> (u8, u8) {
         let cell = steps.start / STEPS_PER_CELL;
         let is_whole = length(steps) == STEPS_PER_CELL.min(latest_step + 1 - cell * STEPS_PER_CELL);

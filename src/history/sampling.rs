@@ -60,6 +60,7 @@ impl History {
             self.record_live_host(host, &mut no_gpu_in_lab);
         }
 
+        // Judge the hosts without a sample, except during and just after a loss of this host's own network.
         if self.contact.confirms_failure(self.step, true) {
             self.record_missing_hosts();
             if let Some(ring) = observer.and_then(|id| self.hosts.get_mut(&id)) {
@@ -133,7 +134,8 @@ impl History {
             ring.is_tracked = false;
         }
 
-        // After an absence, the table shows every host as dead until it is heard again.
+        // A shutdown is always recorded. Silence is a failure only for a tracked host that has not shut down, and only
+        // if this host's own network is not in doubt.
         let has_failed = ring.is_tracked
             && ring.state != RecordedHostState::Left
             && self.contact.confirms_failure(self.step, was_silent);

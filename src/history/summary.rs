@@ -52,6 +52,8 @@ impl History {
         let mut lab_period_steps = 0.0;
         for (name, timeline) in self.timelines() {
             let cells: Vec<Cell> = slots.iter().map(|slot| infer_availability(timeline.read(slot))).collect();
+            // A host is `is_listed` if it has been up within the last day, and otherwise *retired*. A retired host
+            // appears only if it was up in the period, and its final outage is excluded from the lab's totals.
             let is_listed = timeline.ring().is_some();
             if !cells.iter().any(|cell| cell.up > 0 || is_listed && cell.down > 0) {
                 continue;
@@ -160,6 +162,7 @@ impl LabSlot {
         self.observed = self.observed.max(cell.up + cell.down);
 
         let cores = capacity.cores.unwrap_or(1).max(1) as f64;
+        // Convert the load average from tenths of a task to a percentage of the cores.
         if let Some(load) = &mut cell.readings[Metric::LoadAverage as usize] {
             load.mean *= 10.0 / cores;
         }
@@ -211,7 +214,7 @@ impl LabSlot {
     }
 }
 
-/// The number of slots before a retired host went down for the last time. A host is retired after a day of being down.
+/// The number of slots before a retired host went down for the last time.
 fn slots_before_retirement(cells: &[Cell]) -> usize {
     let end = cells.iter().rposition(|cell| cell.up > 0).map_or(0, |last_up| last_up + 1);
     if cells[end..].iter().any(|cell| cell.down > 0) { end } else { cells.len() }

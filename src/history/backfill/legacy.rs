@@ -150,6 +150,7 @@ impl History {
                 self.backfill.legacy_end = fetch.steps.end;
             }
         }
+        // A cursor that does not advance also ends the fetch.
         Ok(is_last || next <= cursor)
     }
 

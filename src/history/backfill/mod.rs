@@ -278,11 +278,13 @@ impl History {
     fn merge_piece(&mut self, piece: &[u8], fetch: &mut Fetch) -> Result<bool, CborError> {
         let reader = &mut Reader::new(piece);
         let kind: u8 = reader.uint()?;
+        // A piece names the end of the period that it answers. A piece for another period is ignored.
         if read_step(reader)? != fetch.steps.end {
             return Ok(false);
         }
 
-        // After a lost piece, the next request resumes from the cursor.
+        // A piece that arrives out of order waits for its turn. If an earlier one was lost, the next request resumes
+        // from the cursor.
         let cursor = read_cursor(reader)?;
         if cursor != fetch.cursor {
             if fetch.early_pieces.len() < PIECES_PER_REQUEST_MAX {

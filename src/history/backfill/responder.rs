@@ -73,6 +73,7 @@ impl History {
         let mut pieces = Vec::new();
         while pieces.len() < allowance {
             let (excerpts, next) = self.fill_piece(&request, cursor);
+            // A cursor that has not moved means that no excerpt is left.
             if next == cursor {
                 let mut out = request.start_piece(END, cursor);
                 self.write_coverage(&mut out, request.own_steps(request.steps.start), requester, COVERAGE_PERIODS_MAX);
@@ -111,6 +112,7 @@ impl History {
                 self.encode_excerpt(id, steps.clone(), request.requester, PIECE_BYTES_MAX - piece.len());
             piece.extend(&excerpt);
 
+            // If the piece is full, the next one resumes within this host.
             if reached < steps.end {
                 if piece.is_empty() {
                     // The events of one step exceed a whole piece. That step stays unknown.
