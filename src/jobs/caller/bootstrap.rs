@@ -34,6 +34,8 @@ pub(crate) fn reserved_gpu_shell_command(
     devices: &SelectedGpus,
     command: &[OsString],
 ) -> String {
+    // In the scripts, `$1` is the ticket and `$2` the user's command. `$3` is that command wrapped to select its GPUs,
+    // which runs by itself if no peermon is found.
     let user_command = command.iter().map(|arg| arg.as_bytes()).collect::<Vec<_>>().join(&b' ');
     let warning = "smarterSSH: warning: found no current peermon on $(uname -n); the GPUs are reserved only briefly";
     build_remote_launch_script(

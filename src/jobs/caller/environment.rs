@@ -158,6 +158,7 @@ impl CallerEnvironment {
                 || matches_variable_list(ENCLOSING_JOB_VARS, name) && !is_mpi_setting
                 || overrides_training_vars && matches_variable_list(DISTRIBUTED_TRAINING_VARS, name))
         };
+        // A thread count that equals the enclosing job's `--cpus` is taken to be peermon's, and is not passed on.
         let enclosing_job_cpus = env::var_os(CPUS_VAR);
         let is_set_by_enclosing_job = |name: &OsStr, value: &OsString| {
             enclosing_job_cpus.as_ref() == Some(value) && THREAD_COUNT_VARS.iter().any(|(known, _)| name == *known)

@@ -235,11 +235,13 @@ pub(super) fn wait_for_job(
         JobNotice::Owner(process) => owner = Some(process),
         JobNotice::Ready(port) => on_ready(port, owner.take()),
         JobNotice::Started => has_started = true,
-        // Later warnings concern this job alone.
+        // Drop a warning that a similar job has just had from this host. Warnings after the start concern this job
+        // alone, and are always printed.
         JobNotice::Warning(text) if !has_started && placed_job.is_repeated(&text) => {}
         JobNotice::HeartbeatOverdue => match monitor.host_liveness(host.id, chosen_at) {
             Liveness::Up => has_warned = false,
-            // The host may only be cut off, and then a running job survives.
+            // A running job only gets a warning, because it survives if the host is merely cut off. `abandon_login` has
+            // no effect once the command may have started.
             Liveness::Down if has_started && !has_warned => {
                 has_warned = true;
                 terminal::run_with_raw_mode_off(|| {

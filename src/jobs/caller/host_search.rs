@@ -128,7 +128,7 @@ impl<'a> HostSearch<'a> {
             if plan.is_sweep_job {
                 attempts.take_step(host, step, Failure::new(Exit::Failed, cause, ""));
             } else {
-                // The user's earlier jobs are waiting for other hosts.
+                // This job may use hosts that the user's sweep jobs avoid, so it must not queue behind them.
                 requester.use_separate_queue();
             }
         }
@@ -159,7 +159,8 @@ impl<'a> HostSearch<'a> {
         loop {
             self.report_skipped_hosts();
             let result = self.attempts.connect(&self.launcher, &mut self.requester, |ranking| {
-                // Trying and then avoiding each host would send a whole sweep to this host, which needs no ssh.
+                // Choose no host while the user directory (such as LDAP) is still down. Every login would fail, which
+                // would send a whole sweep to this machine, because it needs no ssh.
                 if waits_for_directory && is_account_missing() {
                     return Err(Failure::new(Exit::NoEligibleHost, UNKNOWN_ACCOUNT_MESSAGE, ""));
                 }
@@ -177,7 +178,9 @@ impl<'a> HostSearch<'a> {
                 tracing::debug!("trying {}", connection.host.name);
             }
 
-            // If `ssh -G` fails twice in a row although the account can be looked up, the host's configuration is at fault.
+            // If `ssh -G` has met a directory outage, return the grants, keep the places in the queues and choose
+            // again. If it fails in two rounds in a row although the account can be looked up, ssh's configuration is
+            // at fault, and the login goes ahead.
             let is_outage_possible = !waits_for_directory || is_account_missing();
             waits_for_directory = is_outage_possible
                 && connections.iter_mut().any(|connection| self.has_met_directory_outage(connection));
@@ -189,7 +192,7 @@ impl<'a> HostSearch<'a> {
             }
 
             self.observer.begin_logins(&connections);
-            // Another launch may have been refused while this one waited.
+            // Choose again if a login of another queued job was refused while this one waited.
             if !self.adopt_refused_logins()? {
                 if self.plan.spec.detachment.is_none() {
                     self.placements.add(connections[0].host.id, Stage::Sent);
@@ -265,6 +268,7 @@ impl<'a> HostSearch<'a> {
         let Some(rerun) = self.rerun() else { return };
         let Some(previous) = self.observer.job_record().and_then(JobRecord::rerun_of) else { return };
         let Ok(store) = JobStore::open(&self.launcher.query().settings.environment) else { return };
+        // The previous attempt counts only if it started, and then failed or was lost.
         let Ok(JobProgress::Ended(Some(start), end)) = store.progress(previous) else { return };
         if !matches!(end.state, JobState::Failed | JobState::Lost) {
             return;
@@ -334,6 +338,7 @@ impl<'a> HostSearch<'a> {
             return Err(give_up());
         }
 
+        // A host that has passed an earlier check needs no new one. The next attempt asks the accepting host first.
         let has_accepted = |host: &&HostView| self.attempts.preferred_host == Some(host.id) && self.should_check(host);
         let CheckResult { accepting_host, failed_hosts } = match hosts.iter().copied().find(has_accepted) {
             Some(host) => CheckResult { accepting_host: Some(host.clone()), failed_hosts: Vec::new() },
@@ -421,6 +426,8 @@ impl<'a> HostSearch<'a> {
             return false;
         }
 
+        // Keep the login if it may yet work: the user is submitting the job and can answer a prompt, sshd may only be
+        // busy, or the lookup of a known account has failed.
         let failure = StartFailure::of(outcome);
         if failure.is_some_and(|failure| !self.attempts.policy.gives_up_local_login(failure, can_prompt_user())) {
             return false;
@@ -522,6 +529,7 @@ impl<'a> HostSearch<'a> {
 
         let is_login_optional = self.launcher.local().access(host.id) == Some(Access::SshIfPossible);
         match step {
+            // If the optional login to this machine keeps disconnecting, use the machine without ssh.
             NextStep::Exclude | NextStep::Fail if is_login_optional && kind == StartFailure::Disconnected => {
                 self.give_up_local_login()
             }

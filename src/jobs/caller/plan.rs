@@ -122,6 +122,7 @@ impl JobPlan {
     pub fn assign_job_to_host(&self, id: JobId, connection: Connection, role: JobRole) -> PlacedJob {
         let port_forwards =
             if matches!(role, JobRole::Rank { is_first: false, .. }) { &[] } else { &self.port_forwards[..] };
+        // Free the local ports of `-L`, so that ssh can bind them.
         self.held_ports.lock().expect("a panic ends the process").clear();
         self.place(id, connection, role, port_forwards, self.has_concurrent_logins)
     }
@@ -167,6 +168,7 @@ impl JobPlan {
         let daemon = DaemonLocator::new(host.id, &self.daemon);
         let job = HeldJob { id, ..held_job_from_request(&self.request) };
         let ticket = ReservationTicket::new(daemon.clone(), job, grant, self.gpus_by_uuid);
+        // A ticket without GPUs has its own field, because a supervisor of version 1 would fail on it.
         let (ticket, ticket_without_gpus) = if ticket.has_gpus() { (Some(ticket), None) } else { (None, Some(ticket)) };
 
         let devices = grant.and_then(|grant| SelectedGpus::new(&host, grant.gpu_mask, false));
@@ -184,14 +186,16 @@ impl JobPlan {
             sweep: self.is_sweep_job.then_some(sweep),
             ..self.spec.clone()
         };
+        // A host reached by ssh compares the command's files with those here. A job without ssh is never given up for
+        // silence, unless it is detached or has several hosts.
         if matches!(transport, Transport::Ssh(_)) {
             spec.program_files = program_files::describe(&spec);
         } else if self.request.hosts == 1 && spec.detachment.is_none() {
             spec.lost_after = NEVER_LOST;
         }
 
-        // A detached job repeats the notice in its log, because the submission checked only one host and may not have
-        // printed it.
+        // A detached job repeats the notice in its log, unless it logs in to another account. The submission checked
+        // only one host, and may not have printed it.
         let log_notice = restriction
             .as_ref()
             .filter(|restriction| restriction.is_temporary || restriction.account == LoginAccount::Own)

@@ -126,6 +126,7 @@ fn supervise_ranks(
             Event::Signal(signal) => {
                 is_stopping = true;
                 stop_all_ranks(signal);
+                // A signal before all ranks are ready goes first among the failures, and so becomes the job's outcome.
                 if unready_rank_count > 0 {
                     failures.insert(0, (0, JobOutcome::Cancelled(signal)));
                 }

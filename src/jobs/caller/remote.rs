@@ -266,6 +266,7 @@ impl RemoteJob {
             );
         let code = self.session.close(should_force_close, || self.ssh_messages.wait_for_stderr_eof(SSH_EXIT_TIMEOUT));
 
+        // `None` means that the supervisor never greeted.
         let outcome = match outcome {
             None | Some(JobOutcome::Interrupted) if is_reused => JobOutcome::StaleConnection,
             Some(outcome) => outcome,
@@ -316,6 +317,7 @@ impl RemoteJob {
                     self.open_control_channel();
                 }
                 Ok(Event::AwaitingStartCommand) => self.is_awaiting_start_command = true,
+                // An ordinary job starts as soon as it is ready. The port, here 0, matters only to ranks.
                 Ok(Event::JobNotice(JobNotice::Ready(_))) if !needs_explicit_start(&self.spec) => {
                     self.send(ControlMessage::Start(0));
                 }
@@ -330,6 +332,7 @@ impl RemoteJob {
                     failure = Some(error);
                     self.handle().stop(Signal::SIGTERM);
                 }
+                // Nothing runs before the supervisor's greeting, so there is no end to wait for.
                 Ok(Event::Stop(signal)) if self.pending_control_channel.is_some() => {
                     break JobOutcome::Cancelled(signal);
                 }
@@ -363,6 +366,7 @@ impl RemoteJob {
             }
         };
 
+        // Contact that is lost before the command can have started is only `Interrupted`, which allows another attempt.
         Some(match (failure, outcome) {
             (Some(error), _) => JobOutcome::StreamFailed(error),
             (None, JobOutcome::Disconnected | JobOutcome::TimedOut | JobOutcome::HostDown | JobOutcome::Rebooted)
@@ -408,7 +412,7 @@ impl RemoteJob {
     fn login_timeout(&self) -> Duration {
         let base_timeout = match self.spec.role {
             JobRole::Worker { .. } => WORKER_LOGIN_TIMEOUT,
-            // No user is typing a password, and the grant has expired by then.
+            // A login that cannot prompt gets no extra time: no user is typing, and its grant has expired by then.
             JobRole::Single | JobRole::Rank { .. } if !self.was_ssh_prompt_allowed => return JOB_START_TIMEOUT,
             JobRole::Single | JobRole::Rank { .. } => JOB_START_TIMEOUT,
         };
