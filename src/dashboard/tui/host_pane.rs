@@ -85,7 +85,8 @@ pub(super) fn draw(
     }
 
     let mut lists_all_consumers = false;
-    // The last readings of a host that is down would look current.
+    // The usage panels appear only if the charts keep their room, and only for a host that is up, because old readings
+    // would look current.
     if host.state.is_available() && area.height > 2 * HEIGHT_MIN {
         let panels = usage_panels(host, extras.map_or("", |extras| &extras.notes), area, theme);
         let height = panels.iter().map(|(panel, _)| panel.height()).max().unwrap_or(0);

@@ -186,7 +186,8 @@ impl Listing {
         self.header.take();
         self.refresh_rows_and_cursor();
 
-        // A host that the filter has found stays selected when the filter is cleared.
+        // The row under the cursor becomes the chosen one if the user had chosen any, or if the filter finds exactly
+        // one host. It then stays selected when the filter is cleared.
         let has_found_one = !self.search.is_empty() && self.matching_host_indices.len() == 1;
         if (self.chosen.is_some() || has_found_one) && self.view != View::Jobs {
             self.chosen = self.current.clone();
@@ -407,6 +408,7 @@ impl Listing {
 
         let mut listed_indices = self.matching_host_indices.clone();
         listed_indices.retain(|index| self.view == View::Hosts || !gpu_rows(index).is_empty());
+        // Bring each group together, with the hosts that lack the label last. The order within a group stays.
         listed_indices.sort_by(|a, b| match (group_label_value(a), group_label_value(b)) {
             (Some(a), Some(b)) => natural_order(a, b).then(a.cmp(b)),
             (a, b) => a.is_none().cmp(&b.is_none()),

@@ -175,6 +175,7 @@ impl Screen {
                 return EventLoopAction::Drain(names, reason);
             }
             (InputMode::Undrain(names), KeyCode::Char('y' | 'Y')) => return EventLoopAction::Undrain(names),
+            // These keys just return to the table. Any key but `y` declines a question.
             (_, KeyCode::Esc)
             | (InputMode::Undrain(_) | InputMode::Replace(..), _)
             | (InputMode::Filter, KeyCode::Enter)
@@ -430,7 +431,7 @@ impl Screen {
             return;
         }
 
-        // The row above the cursor stays visible, because it may be a group heading.
+        // Scroll just enough to show the cursor and the row above it, which may be a group heading.
         self.first_row = self.first_row.min(cursor.saturating_sub(1)).max((cursor + 1).saturating_sub(height));
         self.first_row = self.first_row.min(row_count.saturating_sub(height));
         self.listing.set_gpu_table_width(usize::from(inner.width).saturating_sub(table::TAG_MARKER_WIDTH));

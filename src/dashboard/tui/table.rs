@@ -368,6 +368,7 @@ fn cell(
             };
             let fraction = f64::from(load) / 100.0 / f64::from(cores.max(1));
             let text = format!(" {:.1}/{cores}", f64::from(load) / 100.0);
+            // `columns` allows 11 characters for the text after the load bar, and 5 after the memory bar.
             theme.bar(Some(fraction), width - 11, usage_colour(fraction)) + Span::raw(text)
         }
         Column::Memory => {

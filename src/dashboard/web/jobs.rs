@@ -76,6 +76,7 @@ impl JobSource {
 
     /// A fetch that times out continues in the background. A later request gets its result from the cache.
     fn fetch(&mut self) -> FetchResult {
+        // Fail at once while that fetch still runs. Once it has ended, `try_recv` discards its late result.
         if self.is_fetching && self.results.try_recv().is_err() {
             return Err(FETCH_TIMEOUT_MESSAGE.to_owned());
         }

@@ -119,6 +119,8 @@ impl WebApp {
         let mut host = matching_hosts.min_by_key(|host| host.age_hundredths).cloned();
         let lists_jobs = host.as_ref().is_some_and(SchedulingPolicy::can_list_jobs);
 
+        // The names of processes are read locally only for the daemon's own host, and only if the user who runs this
+        // server asks from this machine.
         let (own_consumers, consumers_error) = match &mut host {
             Some(host) if self.show_users && host.id == snapshot.table.own && is_own_request() => {
                 match self.source.name_local_consumers(host) {
@@ -223,7 +225,7 @@ impl WebApp {
             "text/plain; version=0.0.4; charset=utf-8"
         };
 
-        // Dead hosts expire from the table within an hour, which must not clear an alert.
+        // Add the down hosts from the history, or a dead host's expiry from the table would clear its alert.
         let full_snapshot = if include_all_hosts { Some(self.source.snapshot_with_down_hosts()?) } else { None };
         let hosts = &full_snapshot.as_ref().map_or(table, |snapshot| &snapshot.table).hosts;
         let exported_hosts: Vec<&HostView> =
