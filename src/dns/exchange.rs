@@ -173,7 +173,8 @@ impl DnsClient {
             };
             tracing::debug!("no valid answer from {}: {reason}", self.server());
 
-            // If the port is closed, one retry is enough for a server that is restarting.
+            // Socket errors, such as a closed port, end the exchange after one pass and one retry, which allows for a
+            // server that is restarting.
             let should_give_up = Instant::now() >= self.deadline || consecutive_socket_errors > self.addresses.len();
             match (should_give_up, unverified_response.take()) {
                 (true, Some((server, reason))) => return Err(DnsError::UnverifiableReply { server, reason }),
@@ -260,6 +261,8 @@ fn send_udp(
         };
         match (received, fallback_reply) {
             (Ok(len), previous) => {
+                // An unsigned error or an invalid reply is only remembered, and the wait goes on. The unsigned error
+                // takes precedence, and shortens the wait.
                 match (request.classify_response(&buffer[..len], server, unix_seconds()), previous) {
                     (DnsReply::Unsigned(error), _) => {
                         deadline = deadline.min(Instant::now() + SIGNED_RESPONSE_WAIT);

@@ -92,6 +92,7 @@ fn parse_key_record(tokens: &[&str]) -> Result<Option<(RawKey, usize)>, TsigKeyE
 
 /// PowerDNS's format, from pdnsutil: `NAME A S`.
 fn parse_pdns_line(tokens: &[&str]) -> Result<Option<(RawKey, usize)>, TsigKeyError> {
+    // The guard excludes `algorithm: A` and `algorithm A;`, which belong to other formats.
     match tokens {
         [name, algorithm, secret, ..]
             if is_hmac_algorithm_name(algorithm) && !name.ends_with(':') && *secret != ";" =>

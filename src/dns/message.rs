@@ -240,8 +240,8 @@ impl DnsRequest {
             Ok(()) => DnsReply::Response(response),
             Err(ValidationError::ServerBadKey) => DnsReply::Error(DnsError::BadKey { server, key: key() }),
             Err(ValidationError::ServerBadSig) => DnsReply::Error(DnsError::BadSignature { server, key: key() }),
-            // `domain` 0.12.3 hashes the server's time as eight bytes instead of the six of RFC 8945, so the BADTIME reply
-            // of BIND or Knot fails with an invalid signature instead.
+            // The BADTIME reply of BIND or Knot misses this arm and counts as an invalid signature, because `domain`
+            // 0.12.3 hashes the server's time as eight bytes instead of the six of RFC 8945.
             Err(ValidationError::ServerBadTime { client, server: server_time }) => {
                 let seconds = |time: Time48| time.into_octets().iter().fold(0, |sum, byte| sum << 8 | i64::from(*byte));
                 DnsReply::Error(DnsError::BadTime {
@@ -325,7 +325,7 @@ pub(super) fn read_address_records(
         }
     }
 
-    // A cached answer may differ from the zone.
+    // Only an authoritative answer is accepted, because a cached one may differ from the zone.
     if response.header().aa() {
         return Ok(());
     }
