@@ -190,6 +190,7 @@ pub fn add_warnings(mut warnings: Vec<HealthCheckResult>, facts: &mut HostFacts,
             &[results.as_slice(), warnings.as_slice(), omission.as_slice()].concat(),
             &mut extended,
         );
+        // The warnings fit if trimming drops nothing, or only the CPU description and the disk percentage.
         if extended.trim_metadata(metadata_len_max) == 0 {
             *facts = extended;
             return;

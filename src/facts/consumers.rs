@@ -9,7 +9,8 @@ use super::fields::{Field, Unit, Value, mib_to_bytes, number};
 use crate::model::HostView;
 use crate::model::cbor::{CborError, Reader, Writer};
 
-/// Metadata facts with higher numbers are dropped first, so this one displaces no other.
+/// Oversized metadata loses the CPU description and the disk percentage, and then the facts with the highest numbers.
+/// This fact therefore displaces only those two.
 const FACT_NUMBER: u32 = 51;
 
 /// The most consumers that a host lists.
@@ -143,6 +144,7 @@ impl Consumers {
     pub fn add_to_facts(mut self, facts: &mut HostFacts, metadata_len_max: usize) {
         loop {
             facts.metadata_facts.put(FACT_NUMBER, &self.encode());
+            // If trimming drops this fact, try again without the lightest consumer.
             if facts.trim_metadata(metadata_len_max) == 0 {
                 return;
             }

@@ -77,7 +77,7 @@ impl HostFlags {
         }
     }
 
-    /// Removes the flag for user presence.
+    /// Clears `reports_users`, which is the bit with the value 2.
     pub(super) fn clear_reports_users_flag(facts: &mut HostFacts) {
         if let Some([bits]) = facts.metadata_facts.get(FACT_NUMBER) {
             match bits & !2 {

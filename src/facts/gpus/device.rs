@@ -110,6 +110,7 @@ impl Gpu {
         if self.unified_memory {
             return Some(total);
         }
+        // A total of about 15/16 of the next such multiple indicates ECC.
         let capacity_without_ecc = total.checked_next_multiple_of(4 * GIB)?;
         let has_ecc = (0.92..0.945).contains(&(total as f64 / capacity_without_ecc as f64));
         Some(if has_ecc { capacity_without_ecc } else { total.max((total + GIB * 3 / 4) / GIB * GIB) })

@@ -286,7 +286,8 @@ impl Gpus {
     /// The number of requests queued at `host`, or `None` if it does not report one.
     #[must_use]
     pub fn queued_request_count(host: &HostView) -> Option<u32> {
-        // Older versions report only this byte, which stops at 255.
+        // Older versions report only the status fact's first byte, which stops at 255. That fact is omitted if it is
+        // all zero, so a host that sends only the layout fact counts as 0.
         let legacy_queue_len = host.further.get(details::STATUS_FACT_NUMBER).and_then(|bytes| bytes.first().copied());
         let legacy_queue_len = legacy_queue_len.or_else(|| host.further.get(layout::FACT_NUMBER).map(|_| 0))?;
         Some(QueueState::from_host(host).waiting.max(legacy_queue_len.into()))

@@ -232,6 +232,8 @@ fn available_memory(gpu: &Gpu) -> Option<u64> {
 /// Numbers must match whole, so `a10` does not match an A100, unless the pattern contains `*`.
 fn matches_model(pattern: &str, vendor: GpuVendor, model: &str) -> bool {
     let name = format!("{} {model}", vendor.as_str()).to_ascii_lowercase().into_bytes();
+    // Only letters and digits are searched. `offsets` maps them back to `name`, where a match must not begin or end
+    // between two digits.
     let (offsets, letters): (Vec<usize>, Vec<u8>) =
         name.iter().copied().enumerate().filter(|(_, byte)| byte.is_ascii_alphanumeric()).unzip();
     let is_valid_match_boundary = |index: usize| {
