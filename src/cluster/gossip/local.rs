@@ -422,6 +422,7 @@ impl LocalHost {
                 if last_report_at.is_none_or(|last_report_at| last_report_at <= created_at) {
                     self.refutation_deadline = Some(self.refutation_rate_limit.next_token_time().max(cx.now));
                     self.tick(cx, rng, out);
+                    // Ping the accuser, which may be unable to hear us.
                     out.push(Effect::CheckOutboundReachability(suspicion.by));
                 }
             }
@@ -442,6 +443,7 @@ impl LocalHost {
             return;
         }
 
+        // If the next incarnation is so high that peers might reject it, continue under a new id instead.
         let max_incarnation = cx.clock.max_local_incarnation(cx.now);
         let next_version = version
             .max(self.version)

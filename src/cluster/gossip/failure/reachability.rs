@@ -111,6 +111,7 @@ impl Reachability {
     fn mark_unreachable(&mut self, now: Timestamp, id: NodeId, out: &mut Effects) {
         self.unanswered_since.remove(&id);
         self.reply_deadlines.remove(&id);
+        // The last ping is backdated, so that the peer's next datagram triggers an extra ping at once.
         self.unreachable_peers.insert(id, now.before(EXTRA_PING_INTERVAL_MIN));
         self.next_ping_at.get_or_insert(now.after(RECHECK_INTERVAL_MIN));
         out.push(Effect::InvalidateLiveSet);
@@ -197,7 +198,8 @@ impl Reachability {
             self.reply_deadlines.iter().filter(|(_, deadline)| **deadline <= cx.now).map(|(id, _)| *id).collect();
         for id in overdue_peers {
             let pinged_at = self.reply_deadlines.remove(&id).map(|deadline| deadline.before(PING_TIMEOUT));
-            // Without a newer record it may have crashed, which the failure detector decides.
+            // A peer that published a record after our first ping is alive, and so unreachable. Any other may have
+            // crashed, which the failure detector decides.
             if cx.roster.get(id).and_then(Host::newest_record_at) > pinged_at {
                 self.mark_unreachable(cx.now, id, out);
             }

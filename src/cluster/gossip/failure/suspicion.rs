@@ -189,6 +189,7 @@ impl SuspicionChecks {
     pub fn record_local_suspicion(&mut self, cx: &GossipContext, id: NodeId) {
         let check = self.checks.entry(id).or_insert_with(|| SuspicionCheck::new(cx.now, cx.now));
         check.accuser_notified_flags.insert(cx.local_id, false);
+        // This check sends no pings, because our own probes have just failed.
         check.pings_sent = PINGS_PER_CHECK;
         self.update_deadline();
     }
@@ -211,8 +212,8 @@ impl SuspicionChecks {
                 Some((expires_at, check)) => check.expires_at = expires_at,
                 None => {
                     self.checks.remove(&id);
-                    // A live host would have published or been heard again by now, so an earlier response stops
-                    // overriding the suspicion.
+                    // If the suspicion is still unrefuted, forget that we heard the suspect after it was raised, so
+                    // that it takes effect here too. A live host would have published or been heard again by now.
                     out.push(Effect::ClearLastHeard(id));
                 }
             }

@@ -119,13 +119,15 @@ impl InitialSync {
         self.peers_with_our_metadata.clear();
     }
 
-    /// Whether `record_ref` is the first metadata of a session that we saw before our initial sync ended. In a
+    /// Whether a metadata record need not be relayed. That is so if we first saw its host's session (one run of its
+    /// daemon) before our initial sync ended, and the record is the one with which that session began. In a
     /// cluster-wide start, peers fetch such a record in their own syncs.
     pub fn arrived_during_initial_sync(&self, cx: &GossipContext, record_ref: &RecordRef) -> bool {
         let sync_end_time = if self.is_joining() { cx.now } else { self.ended_at };
         let Some(host) = cx.roster.get(record_ref.id).filter(|host| host.session_first_seen() < sync_end_time) else {
             return false;
         };
+        // Metadata that was created after we first saw the session is an update, and must be relayed.
         let first_metadata_of_session =
             host.metadata.as_ref().filter(|metadata| metadata.created_at <= host.session_first_seen());
         record_ref.is_metadata()
@@ -222,6 +224,7 @@ impl InitialSync {
         requests: Vec<Message>,
         out: &mut Effects,
     ) {
+        // The constant serves only as the number three here; agreements play no part.
         let should_distribute = requests.len() > MATCHING_DIGESTS_REQUIRED as usize;
         // After a partition, `responder` may be the only peer that has the missing metadata records.
         let responder_index = rng.number_below(requests.len());

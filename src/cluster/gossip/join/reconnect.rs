@@ -138,9 +138,11 @@ impl Reconnector {
                     cx.now.after(delay)
                 }
                 Some(_) => {
+                    // It is our turn, but the rate limit is reached. This host and the rest stay overdue.
                     resume_at = Some(self.rate_limit.next_token_time());
                     break;
                 }
+                // Other peers retry this host.
                 None => next_assignment_check(cx.now, delay),
             };
 

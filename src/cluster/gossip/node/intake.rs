@@ -152,12 +152,16 @@ impl Node {
             match merge_result {
                 MergeResult::New => {
                     self.handle_new_record(now, &record_ref, previous_accuser, &mut outcome);
+                    // A changed session usually means a restart. Suspicions that the host signed with its old key can
+                    // no longer be checked, so they may need our signature.
                     if self.roster.session_of(id) != session {
                         self.handle_session_change(now, id);
                         if session.is_some() {
                             self.renew_suspicions_by(now, id);
                         }
                     }
+                    // A third party may have forged this update. The host's neighbours in id order send it to the host,
+                    // which supersedes it if so.
                     if record_ref.is_metadata() && has_metadata && !is_from_origin {
                         self.with_components(now, |_, cx, out| echo_metadata_if_neighbour(cx, id, out));
                     }
@@ -178,7 +182,8 @@ impl Node {
                 MergeResult::Outdated(_) | MergeResult::Conflicting(_) => {}
             }
 
-            // An accuser may retract its suspicion by broadcasting the suspect's report.
+            // Only records that come straight from their origin may be relayed, with one exception: an accuser retracts
+            // its suspicion by broadcasting the suspect's report.
             let is_retraction = is_report
                 && sender_id.is_some()
                 && previous_accuser == sender_id
@@ -231,6 +236,8 @@ impl Node {
             components.record_verifier.verify_record(cx, source, created_at, record)
         });
 
+        // A suspicion is doubtful if its accuser is far from the suspect in id order, or several reports behind. If we
+        // monitor the suspect, we drop such a suspicion and probe the suspect ourselves.
         if matches!(authenticity, Authenticity::FromNonNeighbour | Authenticity::Stale) {
             let is_probing = self.probe_if_watched_neighbour(now, id);
             if is_probing {

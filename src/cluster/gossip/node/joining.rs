@@ -89,6 +89,8 @@ impl Node {
         }
 
         let responder = self.context(now).reply_destination(sender);
+        // Count this comparison as fruitless in advance, so that routine comparisons skip the peer for a while.
+        // `record_sync_response` undoes that if the peer sends new metadata.
         if let Some(id) = sender.member {
             self.with_components(now, |components, cx, _| components.digest_sync.back_off(cx, id));
         }

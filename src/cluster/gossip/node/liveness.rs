@@ -14,7 +14,8 @@ use crate::cluster::gossip::validate::signatures::{
 use crate::model::{Age, Aged, Destination, Inquiry, Message, NodeId, Record, Timestamp};
 
 impl Node {
-    /// Raises a suspicion after a failed probe, unless one that all hosts accept already exists.
+    /// Raises a suspicion after a failed probe, unless `id` is already suspected by this host, or by one whose
+    /// suspicions all hosts accept.
     pub(super) fn raise_suspicion(&mut self, now: Timestamp, id: NodeId) {
         let cx = self.context(now);
         if !self.roster.suspected_by(id).is_some_and(|suspecting_host| {
@@ -89,6 +90,8 @@ impl Node {
         }
         self.with_components(now, |components, cx, out| components.reachability.handle_datagram(cx, id, out));
 
+        // Hearing a suspect overrides the suspicion on this host. If the suspicion was ours, it was a false alarm, so
+        // we tolerate a longer silence from now on.
         if let Some(suspecting_host) = suspected_by {
             self.live_set.invalidate();
             if suspecting_host == self.components.local_host.id() {

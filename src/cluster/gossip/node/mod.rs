@@ -93,11 +93,14 @@ impl Node {
             }
             NodeInput::Received { sender, queue_delay, message } => {
                 self.handle_message(now, &sender, queue_delay, message);
+                // Once the last live peer has announced its departure, silence does not count as isolation.
                 if let Some(member) = sender.member {
                     self.components.discovery.is_last_host = self.was_last_to_leave(now, member);
                 }
             }
             NodeInput::WelcomeReceived { address, session } => {
+                // A handshake reply shows which session (run of a daemon) is at `address`. Merge any metadata that
+                // waited for this proof first, so that its host is verified with the others below.
                 self.components.diagnostics.handle_hello_reply(address);
                 let validated_metadata = self.with_components(now, |components, cx, out| {
                     components.address_validator.handle_hello_reply(cx, address, session, out)
@@ -250,6 +253,7 @@ impl Node {
             components.report_repair.tick(cx, &mut components.rng, &peer_selector, out);
         });
         self.with_components(now, |components, cx, out| {
+            // A peer whose table matches ours vouches for our unverified hosts, so ask it to confirm a match.
             let wants_digest_match_reply = !components.host_verifier.is_empty();
             let peer_selector =
                 PeerSelector { relay_selector: &components.relay_selector, reachability: &components.reachability };

@@ -38,8 +38,8 @@ impl Host {
 }
 
 impl Node {
-    /// The row of `host`. A host that hears no peer reports itself as unavailable, but its own row omits that: it can
-    /// still run its own users' work.
+    /// The row of `host`. The local row takes `not_offered` from the last sample, not from the report. The report also
+    /// sets that flag while this host hears no peer, but the host can then still run its own users' work.
     fn host_table_row(&self, cx: &GossipContext, id: NodeId, host: &Host) -> Option<Row> {
         let is_local = id == cx.local_id;
         let mut row = host.row(cx.state_of(id, host), is_local)?;

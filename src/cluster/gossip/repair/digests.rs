@@ -397,6 +397,7 @@ impl DigestSync {
     ) {
         let MetadataRequest { requester, member, from, to, known } = *request;
         let Some(size) = self.allowed_response_size(cx.now, requester) else {
+            // We are overloaded. A requester that does not list us may be new, and is sent other peers to try.
             let should_suggest_peers = known.iter().all(|known| known.id != cx.local_id);
             if should_suggest_peers {
                 self.suggest_other_peers(cx, rng, requester, out);
@@ -426,6 +427,8 @@ impl DigestSync {
             }
         }
 
+        // Ask in turn for the metadata that is missing or older here. `Version::MAX` is no real version: it marks a
+        // host that the requester has rejected.
         let outdated_ids: Vec<NodeId> = known
             .iter()
             .filter(|known| known.version != Version::MAX && known.id != cx.local_id)

@@ -106,6 +106,8 @@ impl ReportRepair {
 
     /// Like [`Self::try_request_metadata`], after a record that does not match the stored metadata record.
     pub fn try_request_newer_metadata(&mut self, now: Timestamp, id: NodeId) -> bool {
+        // Schedule the next scan as early as allowed, so that it can repeat the request if the metadata is still
+        // missing.
         self.deadline = self.tick_window_start;
 
         let backoff = self
@@ -179,6 +181,7 @@ impl ReportRepair {
             let stored = cx.roster.get(*id).map(Host::version);
             stored == Some(missed_report.version) || stored == missed_report.version.next()
         });
+        // A small cluster has no relays that could have failed.
         if cx.live_set.prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS {
             return None;
         }

@@ -221,8 +221,8 @@ impl Host {
         }
     }
 
-    /// When the entry expires, which is sooner without metadata. A report's age on arrival is capped at the removal
-    /// age, since a greater one must be false.
+    /// When the entry is removed: a fixed time after its newest record, which is shorter without metadata. A report
+    /// counts as at most `dead_age` old on arrival, since a greater age must be false.
     pub fn expires_at(&self, expiry: ExpiryThresholds) -> Timestamp {
         let departed_at = self.departure.as_ref().map(|stored| stored.created_at);
         let received_at = self.report_received_at.map(|received_at| received_at.before(expiry.dead_age()));
@@ -284,6 +284,7 @@ impl Host {
         let already_suspected = self.is_suspected();
         let is_repeated_suspicion =
             self.suspicion.as_ref().is_some_and(|stored| stored.record.version == suspicion.version);
+        // The accuser already knew our latest report, so that report cannot refute the suspicion.
         if suspicion.version >= self.version() {
             self.suspected_version = Some(self.version());
         }
@@ -298,8 +299,8 @@ impl Host {
             return MergeResult::AlreadyKnown;
         }
 
-        // Start the grace period, unless a suspicion was already active or this one repeats the stored version and
-        // appears refuted.
+        // Start the grace period, unless the host was already suspected. A refuted suspicion does not start it either
+        // if it names the same version as the previous one.
         if !already_suspected && (self.is_suspected() || !is_repeated_suspicion) {
             self.suspicion_received_at = now;
         }

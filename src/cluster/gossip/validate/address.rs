@@ -119,6 +119,8 @@ impl AddressValidator {
                     && (cx.roster.is_address_at_host_limit(address.ip())
                         || cx.other_hosts_at(address, metadata.id).any(|id| is_available(cx, id)))
             }
+            // There is no result yet, or another session answered. Hold the record and ask, because the host may have
+            // restarted since.
             Some(ValidationResult::Responded(_)) | None => {
                 self.start_address_validation(
                     cx.now,
@@ -196,7 +198,7 @@ impl AddressValidator {
             .any(|port| self.has_responded_in_session(SocketAddr::new(ip, *port), sender.session))
     }
 
-    /// The unverified host at `address` to evict first.
+    /// The unverified host at `address` to evict first: one that was never heard, or else the one heard longest ago.
     pub fn eviction_candidate(cx: &GossipContext, address: IpAddr) -> Option<NodeId> {
         let unverified = cx.roster.hosts_at_address(address).filter_map(|id| {
             let host = cx.roster.get(id).filter(|host| id != cx.local_id && !host.is_verified())?;

@@ -49,6 +49,7 @@ pub(crate) fn check_admission(
             let advertised_expiry = ExpiryThresholds { interval: metadata.interval().max(expiry.interval) };
             let is_known_incarnation =
                 host.is_some_and(|host| metadata.version.incarnation <= host.version().incarnation);
+            // Metadata of any age is admitted for a live host, unless it starts a new incarnation, as after a restart.
             is_live && is_known_incarnation || time_since_alive <= advertised_expiry.max_admission_age()
         }
         Record::Report(_) | Record::Unknown(_) => {

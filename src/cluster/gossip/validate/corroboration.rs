@@ -190,8 +190,10 @@ impl HostVerifier {
                     },
                 );
             } else if timers.is_handshake_started {
+                // The rate limit is reached, so this host gets no further retry before its timeout.
                 self.insert(id, VerificationTimers { next_step_at: timers.expires_at, ..timers });
             } else {
+                // A host that has had no handshake keeps its place until the rate limit allows one.
                 self.insert(id, timers);
                 self.next_handshake_time = self.rate_limit.next_token_time();
                 break;
@@ -214,6 +216,7 @@ impl HostVerifier {
             return true;
         }
 
+        // Drop expired quotas once there are many. The limit for comparisons serves only as a convenient size.
         if self.confirmation_quotas.len() >= DIGEST_COMPARISONS_MAX {
             self.confirmation_quotas.retain(|_, (period_start, _)| !is_expired(*period_start));
         }

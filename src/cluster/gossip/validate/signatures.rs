@@ -182,6 +182,8 @@ impl RecordVerifier {
             return Authenticity::MetadataMismatch;
         };
 
+        // On the wire, the link replaces the incarnation (the leading part of the version). A valid link implies that
+        // of the metadata.
         report.version.incarnation = metadata.version.incarnation;
         // Reject before advancing the chain, because the next copy may be valid.
         if has_inflated_age(report) {
@@ -279,6 +281,7 @@ impl RecordVerifier {
         suspicion: &Suspicion,
     ) -> Authenticity {
         let signing_info = |id: NodeId| cx.roster.get(id)?.metadata.as_ref()?.record.signed.as_ref();
+        // A host that does not sign its own records is not protected against forged suspicions either.
         if signing_info(suspicion.id).is_none() {
             return GENUINE;
         }
