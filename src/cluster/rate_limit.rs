@@ -34,7 +34,7 @@ impl TokenBucket {
         self.try_take_many(now, 1)
     }
 
-    /// Takes `count` tokens if available, capped at the burst size.
+    /// Takes `count` tokens, or none if there are too few. A `count` above the burst size takes a full bucket.
     pub fn try_take_many(&mut self, now: Timestamp, count: u32) -> bool {
         self.refill(now);
         let count = count.min(self.burst);

@@ -121,6 +121,7 @@ impl Query {
             transfer.bytes = vec![0; total];
         }
 
+        // Ignore a chunk of another snapshot, which has another serial number or size, or a chunk of the wrong length.
         let end = transfer.bytes.len().min(start + usize::from(chunk_length(chunk.offset)));
         if (transfer.serial, transfer.bytes.len(), end) != (Some(chunk.serial), total, start + chunk.bytes.len()) {
             return;

@@ -84,7 +84,8 @@ impl JobListBuilder {
         let mut jobs: Vec<(UserKey, JobSummary)> =
             self.job_owners.iter().copied().zip(self.list.jobs.drain(..)).collect();
         self.list.hides_names = jobs.iter().any(|(user, job)| user.is_some() && job.user.is_none());
-        // The sort is stable, so jobs that were submitted within one second keep their host's order.
+        // Running jobs come first, then the oldest. Ages are whole seconds, so among equal ones a job that waits behind
+        // earlier jobs goes last, and the others keep their host's order.
         jobs.sort_by_key(|(_, job)| {
             (job.state != JobState::Running, Reverse(job.age_seconds), job.reason == Some(WaitReason::EarlierJobs))
         });
@@ -101,8 +102,11 @@ impl JobListBuilder {
                 queues.entry(user).or_default().push(job);
             }
         }
+        // Reverse each user's queue, so that `pop` takes the oldest job.
         queues.values_mut().for_each(|queue| queue.reverse());
 
+        // The heap has one entry per user with waiting jobs. It yields the user with the lowest share; among equal
+        // shares, the one whose next job is oldest, and then the one whose next job has the lowest id.
         let to_heap_entry = |share: u64, user: UserKey, queue: &[JobSummary]| {
             queue.last().map(|next| Reverse((share, Reverse(next.age_seconds), next.id, user)))
         };

@@ -61,6 +61,7 @@ impl Responder {
             Some(stored) => stored,
             None => {
                 let cost = self.job_count.saturating_add(SNAPSHOT_BASE_COST);
+                // Only the request for the first chunk names the user who asks, so no other can start a snapshot.
                 let viewer = request.viewer.as_ref()?;
                 if !self.job_scan_budget.try_take_many(now, cost) {
                     return None;
@@ -78,6 +79,7 @@ impl Responder {
         let bytes = rest[..rest.len().min(length.into())].to_vec();
         let chunk =
             Chunk { query, serial: stored.serial, total: u32::try_from(stored.bytes.len()).ok()?, offset, bytes };
+        // A snapshot that fits in one chunk is not stored. If the reply is lost, the repeated request takes a new one.
         if chunk.bytes.len() < stored.bytes.len() {
             self.store(StoredSnapshot { expires_at: now.after(SNAPSHOT_LIFETIME), ..stored });
         }

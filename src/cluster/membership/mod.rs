@@ -420,6 +420,7 @@ impl Membership {
     /// The response to [`IoAction::GenerateSession`].
     pub fn start_session(&mut self, now: Timestamp, keys: SessionKeys) {
         self.session.start_session(now, keys.clone());
+        // The new session has dropped the members' pairwise secrets. Adding them again supplies their public keys.
         self.node.members().into_iter().for_each(|member| self.add_member(now, member));
         self.handle_input(now, NodeInput::SessionGenerated(keys));
     }

@@ -457,6 +457,8 @@ impl Session {
             return Err(RejectReason::SessionTableFull);
         }
 
+        // Every member has its own rate limit. Any sender but a verified member in its current session also earns
+        // credit for its address, which limits the size of our replies.
         match member {
             Some(id) if !self.senders.allow_datagram(now, id) => return Err(RejectReason::MemberRateLimit),
             Some(_) if is_verified => {}

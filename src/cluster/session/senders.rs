@@ -199,6 +199,8 @@ impl SenderTable {
         let replay_rejections = self.replay_rejections.get_mut(session)?;
         replay_rejections.consecutive_rejections += 1;
 
+        // Assume that the network duplicated the datagram if its counter is still within the window, and this is the
+        // first rejection since an accepted datagram.
         let is_duplicate = u64::from(counter) + REPLAY_WINDOW_SIZE > u64::from(highest_counter)
             && replay_rejections.consecutive_rejections < CONSECUTIVE_DUPLICATES_MAX;
         if is_duplicate
