@@ -155,7 +155,7 @@ impl Invocation {
     /// `peermon help ssh` means `peermon ssh --help`, and so does `peermon help smarterSSH`.
     fn expand_help_command(&mut self) {
         let is_help_subcommand = self.arguments.first().is_some_and(|first| first == HELP_SUBCOMMAND);
-        // `help` may be the name of a host file.
+        // After `smarterSSH` or `autoMPIgen`, `help` counts only as the sole argument, since it may name a host file.
         if !is_help_subcommand || self.program != Program::Peermon && self.arguments.len() > 1 {
             return;
         }

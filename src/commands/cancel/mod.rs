@@ -31,6 +31,7 @@ use args::CancelArgs;
 /// Cancels every job that it can, and fails if there is one that it cannot.
 pub fn run(args: &CancelArgs, console: &Console) -> Result<Exit, Failure> {
     let session = JobSession::open(&args.client, console)?;
+    // Root may give the ids of other users' jobs on this host. Those are cancelled separately, after its own.
     let (other_users_jobs, own_words) = other_users::select(&session, &args.jobs).unzip();
     let words = own_words.as_ref().unwrap_or(&args.jobs);
     let Selection { snapshot, ids, explicit_ids, failures, .. } = if words.is_empty() && other_users_jobs.is_some() {
@@ -66,6 +67,7 @@ pub fn run(args: &CancelArgs, console: &Console) -> Result<Exit, Failure> {
 
     session.resume_stalled_jobs();
     match canceller.cancelled_jobs {
+        // Print no count of zero after a failure, or if `--force` may have dismissed the jobs instead.
         0 if canceller.exit != Exit::Success || args.force && has_selected_jobs => {}
         0 if args.jobs.is_empty() && args.filter.is_empty() => console.info("you have no waiting or running jobs"),
         1 => console.info("cancelled 1 job"),
@@ -131,7 +133,8 @@ impl Canceller<'_> {
         }
     }
 
-    /// Keeps an ended job from being retried. Returns false if that end was final anyway.
+    /// Keeps an ended job from being retried. Returns whether it was due for a retry or already has a next attempt,
+    /// which `cancel_all_attempts` then cancels.
     fn cancel_retry(&mut self, id: JobId) -> bool {
         let store = &self.session.store;
         let Ok(job) = store.load(id) else { return false };
@@ -151,9 +154,9 @@ impl Canceller<'_> {
         true
     }
 
-    /// Stops the queue first with `announce`, so that its jobs do not replace the running ones. Writing thousands of
-    /// records is slow, so the queued jobs get theirs after the running jobs have stopped. With only one queued job, or
-    /// on a full disk, the records come first.
+    /// Cancels the waiting jobs before the running ones, so that none starts in a freed place. Writing thousands of
+    /// records is slow, so `announce` blocks all queued jobs with one file, and they get their records after the
+    /// running jobs have stopped. With only one queued job, or on a full disk, the records come first.
     fn cancel_selected_jobs(&mut self, mut snapshot: JobSnapshot) {
         let waiting_jobs = snapshot.stored.iter().filter(|job| job.progress == JobProgress::Waiting);
         let mut queued_jobs: Vec<&JobRecord> = waiting_jobs.map(|job| &job.record).collect();
@@ -164,6 +167,7 @@ impl Canceller<'_> {
         }
 
         let mut cancellation = Cancellation::new(&self.session.store, queued_jobs);
+        // Let hosts that these jobs avoided after failures be tried again soon, since the user was probably at fault.
         cancellation.end_pauses();
         let is_announced = cancellation.announce();
         let has_waiting_commands = self.cancel_waiting_commands(&snapshot);
@@ -271,6 +275,8 @@ impl Canceller<'_> {
                 {
                     self.add_cancel_requests(id, &job.summary.pids, &record.ssh, snapshot, &mut requests);
                 }
+                // Record the request, and ask the host of the process that owns the job. `--force` can dismiss the job
+                // only if no daemon lists its supervisor.
                 Some(StoredJob { record, progress: JobProgress::Started(start) }) => {
                     if let Err(error) = self.session.store.set_cancel_request(id, CancelRequest::Pending) {
                         self.session.console.warn(format_args!("cannot record the cancellation of {id}: {error}"));
@@ -282,6 +288,7 @@ impl Canceller<'_> {
                         unlisted_ids.insert(id);
                     }
                 }
+                // A job that has ended can still have background processes, or a retry to prevent.
                 Some(StoredJob { record, progress: JobProgress::Ended(start, end) }) => {
                     if start.is_some() {
                         self.add_cancel_requests(id, &job.summary.pids, &record.ssh, snapshot, &mut requests);
@@ -401,6 +408,7 @@ impl Canceller<'_> {
                 JobLocation::Remote { host, .. } => host.as_str(),
             };
             let (reason, mut hint, exit) = match outcome {
+                // The job's result has already been reported.
                 Ok(Outcome::Ended(_) | Outcome::Gone) if !unreported_ids.contains(&id) => continue,
                 Ok(Outcome::Ended(end)) if end.state != JobState::Cancelled => {
                     self.report_already_ended(id, &end);

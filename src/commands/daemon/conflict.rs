@@ -32,8 +32,10 @@ pub(super) fn find(settings: &DaemonSettings, environment: &Environment) -> Opti
     let RunningDaemon { pid, port, client_port, .. } = daemon;
     let name = if daemon.is_private { "your private daemon" } else { "the system daemon" };
     let message = format!("{name} is already running (process {pid}, port {port}, client port {client_port})");
+    // A daemon gossips on its port and the next one. If those are clear of ours, only the client port conflicts.
     let is_gossip_port_free = port.abs_diff(settings.port.get()) > 1;
     let has_other_ports = port != settings.port.get() || client_port != settings.client_port;
+    // Whether the new daemon is assumed to have the running daemon's key, with which it could join that network.
     let shares_key = daemon.is_private || (settings.scope == DaemonScope::System && privileges::current_uid() == 0);
 
     let mut second_daemon_hint = daemon.other_ports_hint(settings);

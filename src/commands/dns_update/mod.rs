@@ -141,6 +141,7 @@ fn rank_publishable_hosts<'a>(
     options.host_selection.reorder(query.policy(), &mut ranking);
     console.print_stderr(&query.dns_explanation(&ranking));
 
+    // A daemon that knows only its own host, which accepts no work, gets the error for too few hosts instead.
     if let Some(problem) = daemon_health(table).unreliable_table_reason(&ranking.eligible)
         && !is_lone_collector(table)
     {
@@ -213,7 +214,8 @@ fn update_dns_records(
         let after: BTreeSet<_> =
             hosts.iter().flat_map(|ranked| options.host_selection.addresses(ranked.host)).collect();
         if current_records.has_addresses_and_ttl(&after, options.ttl) {
-            // On a retry, either another updater made the same change or the reply to ours was lost.
+            // Nothing needs to change. After a failed attempt, still report the change: either another updater made the
+            // same one, or the reply to ours was lost.
             if let Some(before) = previous_attempt_addresses {
                 console.notice(change_summary(options, &before, &after, ranking));
             }
@@ -243,7 +245,8 @@ fn update_dns_records(
             // A CNAME that came from a wildcard would not have failed the prerequisite.
             return Err(to_failure(DnsError::Alias { name: options.owner.to_string(), target }));
         }
-        // If the records are unchanged, they come from a wildcard (RFC 4592) and the name itself has none.
+        // Records that failed the condition although they are unchanged come from a wildcard (RFC 4592). The name
+        // itself has none, so the next attempt requires that.
         before = if latest_records == current_records { BTreeSet::new() } else { latest_records.addresses.clone() };
         previous_attempt_addresses = Some(std::mem::replace(&mut current_records, latest_records).addresses);
         attempts += 1;

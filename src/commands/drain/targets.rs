@@ -137,7 +137,8 @@ pub(super) fn reject_implausible_reason(
     let host_args: Vec<String> = hosts.iter().map(SshHost::host).collect();
     let mut names = table.map(short_names).unwrap_or_default();
     names.extend(host_args.iter().map(String::as_str));
-    // Only a lone word can drain the wrong machine.
+    // Reject a reason that looks like hosts. One that is merely close to a host's name is rejected only if no hosts
+    // precede it, because only then would the wrong machine be drained.
     if is_host_list(reason, &names) || (hosts.is_empty() && is_misspelt_host(reason, &names)) {
         if let (Some(table), Ok(hosts_in_reason)) = (table, parse_hosts(&[reason.to_owned()])) {
             check_hosts_known(&hosts_in_reason, table, None).map_err(|failure| Failure {
@@ -149,7 +150,8 @@ pub(super) fn reject_implausible_reason(
         return usage_error(format!("a reason is required to drain '{}'", excerpt(reason)), hint.to_owned());
     }
 
-    // "node2 is hot" is a fine reason on node2, and a mistake on any other host.
+    // With no hosts, also reject a reason that starts with another host's name: "node2 is hot" is a fine reason on
+    // node2, and a mistake on any other host.
     if !hosts.is_empty() {
         return Ok(());
     }

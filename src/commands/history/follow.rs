@@ -47,6 +47,8 @@ pub(super) fn run(
                     console.info("the daemon answers again");
                 }
 
+                // After the first reply, backfilled events are not printed, except the death of a host that is still
+                // down.
                 let fetched = if filter.is_some() { history.heard_from } else { Vec::new() };
                 let filter =
                     filter.get_or_insert_with(|| NewEventFilter::new(start, requested_at, since, &history.events));
@@ -145,6 +147,7 @@ impl NewEventFilter {
         self.mark_events_seen(now, log.iter());
 
         let mut new_events = log;
+        // Drop the events that the previous reply had. Each of its events matches at most one of these.
         for tolerance in TIME_TOLERANCES_SECONDS {
             new_events.retain(|event| {
                 let Some(times) = previous_event_times.get_mut(&event_content(event)) else { return true };

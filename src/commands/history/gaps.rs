@@ -78,6 +78,7 @@ fn group<'a>(parts: impl Iterator<Item = (&'a HostName, u64, u64)>, period: Hist
         let since_seconds = from.min(period.since_seconds);
         let until_seconds = until.max(period.until_seconds);
         match groups.last_mut() {
+            // The part lies outside `period`.
             _ if since_seconds < until_seconds => {}
             Some(last) if since_seconds >= last.period.until_seconds => {
                 last.period.until_seconds = last.period.until_seconds.min(until_seconds);

@@ -41,6 +41,7 @@ fn print_host(query: &HostQuery, period: HistoryPeriod, args: &HistoryArgs, cons
 
     let mut history = query.fetch_period(Some(name.clone()), period)?;
     let Some(host) = history.hosts.first() else { return Err(known_hosts.no_history_error(&name)) };
+    // Both are ages, so the period ends before the history begins.
     if period.until_seconds > history.since_seconds {
         return Err(no_history_error(&history, period.until_seconds));
     }

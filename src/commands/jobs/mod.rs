@@ -45,6 +45,8 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
         filters::retain_on_hosts(&mut jobs, &args.host, snapshot.table.clone().map(add_expired_hosts).as_ref())?;
     }
     filters::retain_of_users(&mut jobs, &args.user);
+    // Unless jobs are named, `--all` lists those that are unfinished or still have processes. The user's own list also
+    // has the detached jobs that ended recently.
     if args.jobs.is_empty() {
         jobs.retain(|job| {
             if args.all {
