@@ -190,6 +190,8 @@ fn has_nagios_output(args: &[OsString], error: &clap::Error) -> bool {
 fn handle_parse_error(error: clap::Error, invocation: &Invocation, console: &Console) -> Result<Exit, Failure> {
     let (command, path) = invocation.innermost_command();
     let is_for_nagios = has_nagios_output(&invocation.arguments, &error);
+    // A usage error normally exits with 2. It exits with 125 if that could be mistaken for a remote command's status,
+    // with 1 for `--check-limit` (2 makes GNU parallel kill a job), and as UNKNOWN for Nagios.
     match usage::classify_parse_error(error, &command, &path) {
         usage::ParseOutcome::HelpRequested(help) => {
             let help = match console.colour_style() {

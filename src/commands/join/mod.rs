@@ -137,8 +137,8 @@ impl LocalDaemonConfig {
         format!("{allowed_hosts_text} can join it, read metrics and forge them")
     }
 
-    /// Whether the daemon has no seeds and no peers, as after a fresh installation. Its key can then be replaced
-    /// safely.
+    /// Whether the daemon runs with a key but has no seeds and no peers, as after a fresh installation. Its key can
+    /// then be replaced without `--replace`.
     fn has_no_seeds_or_peers(&self) -> bool {
         let has_no_seeds = match seeds::read(self.seeds_path(), AllowedFileTypes::Any, self.settings.port) {
             Ok((seeds, _)) => seeds.is_empty(),
@@ -177,6 +177,7 @@ impl LocalDaemonConfig {
         }
 
         let key_path = self.key_path();
+        // `confirm_missing` succeeds if the file exists. It looks twice, because NFS caches the absence of a file.
         if !replace_key && nfs::confirm_missing(key_path, fs::symlink_metadata).is_ok() {
             let message = format!("{} exists: this host already has a cluster key", key_path.display());
             let hint =
@@ -192,7 +193,8 @@ impl LocalDaemonConfig {
         Ok(())
     }
 
-    /// Writes the key after the seeds and the network name, so that an interrupted join can be repeated.
+    /// Saves the inviter's seeds, network name and key, and returns whether the name changed. The key comes after the
+    /// other two, so that an interrupted join can be repeated.
     fn save_join_ticket(
         &self,
         ticket: &JoinTicket,

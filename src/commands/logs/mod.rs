@@ -40,6 +40,7 @@ enum OutputState {
 /// Prints every log that it can, and fails if there is one that it cannot.
 pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
     let session = JobSession::open(&args.client, console)?;
+    // Restart the queue's stalled jobs. A long queue that is running has none, and would be slow to list.
     if !detached::has_long_running_queue(&session.store) {
         session.resume_stalled_jobs();
     }
@@ -49,11 +50,13 @@ pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
         None => select(&session, &args.jobs, &args.filter, Scope::LatestBatch)?.require_all()?,
     };
     let Selection { snapshot, ids, is_incomplete, .. } = selection.narrow(&session, &args.filter);
+    // Resume any cancellations that have not reached their hosts.
     deferred_cancel::resume(&session, &snapshot);
     if ids.is_empty() {
         console.info(NO_JOB_IN_STATE_MESSAGE);
     }
 
+    // The survey is needed only to say why a job is waiting.
     let has_waiting_job = snapshot.stored.iter().any(|job| job.progress == JobProgress::Waiting);
     let surveyed_jobs = if has_waiting_job { survey(&session, &snapshot, false) } else { Vec::new() };
 
@@ -124,6 +127,7 @@ fn print_attempts(
     if let Some(next) = session.store.next_attempt(record) {
         session.console.info(describe_retry(record.id, &next));
         output.repeats().start_next_attempt();
+        // If both attempts share a log, keep the output's state, so that text is not printed twice.
         let output = if next.log == record.log { output } else { LogOutput::new(args) };
         output_state = print_attempts(session, snapshot, &next, None, args, output)?;
     }
@@ -151,6 +155,7 @@ fn print_job(
         console.info(describe_job_state(id, job.summary.state, None, reason.as_deref()));
     }
 
+    // With `--follow`, wait until the job starts. `Ended(None, _)` is a job that ended without starting.
     let has_ended = matches!(progress, JobProgress::Ended(..));
     let start = loop {
         match progress {
@@ -177,6 +182,7 @@ fn print_job(
     {
         console.info(describe_job_end(id, &end));
     }
+    // The user has seen the result if the job had already ended, or if the log was followed to the job's end.
     if has_ended || args.follow && is_output_open && matches!(session.store.progress(id), Ok(JobProgress::Ended(..))) {
         mark_shown(session, record);
     }

@@ -130,6 +130,7 @@ pub(super) fn warn_if_crowded(
         return;
     }
 
+    // Blame pending work (recent placements that ranking counts as load) if a choice without it crowds fewer hosts.
     let advice = if table.hosts.iter().any(|host| host.pending_hundredths > 0)
         && count_crowded_without_pending(job, query, table) < crowded.len()
     {

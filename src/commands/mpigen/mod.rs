@@ -55,7 +55,7 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
         console.warn(format_args!("--exact has no effect on the total, because the {format} format has no slots"));
     }
 
-    // Fetch.
+    // Fetch. `--wait` blocks until enough hosts grant the request, and then limits `query` to those hosts.
     let (HostTableReply { mut client, table, .. }, granted_gpus) = match args.wait {
         None => (query.fetch_and_print_warnings(console)?, GrantedGpus::new()),
         Some(limit) => wait_for_hosts(
@@ -72,6 +72,7 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     // Choose.
     let chosen = choose_hosts(&job, &query, &table, args, console)?;
     let hosts: Vec<&HostView> = chosen.iter().map(|slots| slots.host).collect();
+    // With both options, the table that `choose_hosts` has printed is the whole output.
     if args.verbose && args.info {
         return Ok(Exit::Success);
     }

@@ -98,6 +98,8 @@ fn resolve_host_names(
 ) -> NameResolutionContext {
     let addresses_by_name = resolver::resolve_all(host_naming::names_to_look_up(hosts, format), LOOKUP_TIMEOUT);
 
+    // A name that does not resolve to its host is still usable if the launcher passes it to ssh, and ssh's
+    // configuration maps it.
     let mut mapped_names = BTreeSet::new();
     for host in hosts {
         let name = host_naming::normalized_name(host.name.as_str(), format);

@@ -90,6 +90,7 @@ impl HostListing {
             count = 1;
         }
 
+        // Any `count` hosts will do, whatever their CPUs. The wait then limits the query to the hosts that it obtained.
         let choose_hosts = |_: &HostQuery, _: &mut HostSelectionRound<'_>| count;
         let count_missing_cpus = |_: &[RankedHost<'_>]| 0;
         let (reply, _) =

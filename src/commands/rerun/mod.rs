@@ -42,6 +42,8 @@ pub fn run(args: &RerunArgs, console: &Console) -> Result<Exit, Failure> {
     selection.apply_filter(&mut jobs, &args.filter);
 
     let jobs: BTreeMap<_, _> = jobs.iter().map(|job| (job.summary.id, job)).collect();
+    // Silently drop the detached jobs that are unfinished or have succeeded. One that was given by id stays, and causes
+    // an error.
     let needs_no_rerun = |job: &&Job| job.stored.is_some() && !can_be_rerun(job.summary.state);
     selection.ids.retain(|id| selection.explicit_ids.contains(id) || !jobs.get(id).is_some_and(needs_no_rerun));
     let exit = resubmit_all(&session, &selection, &jobs, &overrides, args.force);
@@ -86,6 +88,7 @@ fn resubmit_all(
         let result = require_record(&selection.snapshot, *id, "command").and_then(|record| {
             check_state(session, &selection.snapshot, jobs[id], is_forced)?;
             let is_explicit = selection.explicit_ids.contains(id);
+            // Repeated login failures skip every job with that login. Other failures skip only jobs not given by id.
             if failures.has_login_failed(record) || !is_explicit && failures.have_similar_jobs_failed(record) {
                 skipped_ids.push(*id);
             } else if let Some(status) = resubmit(session, record, overrides)? {
@@ -132,6 +135,7 @@ fn check_state(session: &JobSession, snapshot: &JobSnapshot, job: &Job, is_force
         job.summary.hosts.len() > 1 && job.summary.hosts.iter().any(|name| is_unavailable(name.as_str()));
     let may_be_running =
         state == JobState::Lost && (is_unconfirmed || has_unavailable_rank || job.has_leftover_processes());
+    // Refuse to start a second copy. If the job has already been rerun, `resubmit` reports that instead.
     if may_be_running && !is_forced && session.store.read_rerun(id).is_none() {
         let note = job.note.as_ref().map_or_else(String::new, |note| format!(": {note}"));
         let message = format!("job {id} is lost, but may still be running{note}");
@@ -148,7 +152,8 @@ fn resubmit(session: &JobSession, record: &JobRecord, overrides: &Overrides) -> 
     let to_failure = |error: io::Error| Failure::new(Exit::Failed, format_args!("cannot rerun job {id}: {error}"), "");
 
     let saved = store.saved_submission(id).map_err(to_failure)?;
-    // Where there are no locks, the slower of two commands fails to create the record.
+    // The lock keeps two commands from rerunning one job, and `Ok(None)` means that another command has it. Where
+    // locking fails, the slower command fails to create the record.
     let lock = saved.as_ref().map(|_| store.lock_saved_submission(id));
     if let Some(rerun) = store.read_rerun(id) {
         store.remove_saved_submission(id);

@@ -168,6 +168,7 @@ pub(super) fn resubmit() -> io::Result<()> {
 /// `peermon hold launch`: runs the saved command line of a detached job, and exits.
 pub(super) fn launch_detached() -> io::Result<()> {
     let detached = DetachedLaunch::receive()?;
+    // Adopt the submitter's limits and priority. `shortfall` describes what this process could not get.
     let shortfall = detached.submission.local_context.as_ref().and_then(ProcessContext::adopt);
     let console = Console::new("peermon run");
     let mut signals = SignalRelay::default();
@@ -182,10 +183,13 @@ pub(super) fn launch_detached() -> io::Result<()> {
             plan.context.set(retries::ATTEMPT_VAR, attempt.number.to_string());
         }
 
+        // Time in the queue counts against `--wait`. The request was accepted earlier, so a stopped daemon only delays
+        // it.
         let limit = wait_limit(&args);
         let requester = build_requester(&args, &plan, detached.remaining_wait(limit)).into_resumed(limit);
         signals = install_signal_relay(&plan)?;
         let search = HostSearch::new(&plan, launcher, requester, detached.start_mode(), &*detached);
+        // A check only finds out whether the job could start now.
         if detached.submission.is_check {
             detached.check(search)
         } else {

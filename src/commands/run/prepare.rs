@@ -60,9 +60,11 @@ pub(crate) fn prepare_run<'a>(args: &RunArgs, console: &'a Console) -> Result<(J
     let (mut plan, launcher) = prepare_job(&args.job, args.lost_after, launch_mode, work, console)?;
 
     plan.spec.nice = args.nice;
+    // A job that may wait, and is detached or has no terminal input, probably belongs to a *sweep* of similar jobs. It
+    // avoids hosts on which the user's jobs keep failing.
     let may_wait = !args.no_wait && args.wait.flatten().is_none_or(|WaitTime(limit)| !limit.is_zero());
     plan.is_sweep_job = may_wait && (args.detach || !io::stdin().is_terminal());
-    // GNU parallel collects the messages of its commands for one terminal.
+    // Show a warning only once if the messages of many jobs reach one terminal, as they also do under GNU parallel.
     let shares_terminal = console.is_stderr_terminal() || env::var_os("PARALLEL_SEQ").is_some();
     plan.shares_warnings = args.detach || plan.is_sweep_job && shares_terminal;
     plan.request.time_limit_seconds = args.time.map(|TimeLimit(seconds)| seconds);
@@ -215,6 +217,7 @@ fn reject_ranking_flag_value(args: &JobArgs) -> Result<(), Failure> {
     };
 
     let is_numeric_value = value.parse::<u32>().is_ok();
+    // If both flags are given, a plain number was meant for `--cpu`, and a size with a unit for `--mem`.
     let (flag, reserve_option, filter_option) = match (args.choose.mem, args.choose.cpu) {
         (_, true) if is_numeric_value || !args.choose.mem => ("--cpu (-c)", "--cpus", "--cores"),
         (true, _) => ("--mem (-m)", "--memory", "--mem-free"),

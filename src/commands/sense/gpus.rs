@@ -138,6 +138,7 @@ pub(super) fn supervise_gpu_reader(machine: &LocalMachine, proc_root: &Path, rep
             }
             Ok(ReaderExit::Idle) => {
                 retry_delay = RETRY_DELAY_MIN;
+                // If no request ends the pause, the next reader exits as soon as it finds the GPUs idle.
                 exit_if_idle = supervisor.events.recv_timeout(IDLE_READING_INTERVAL).is_err();
             }
             Err(error) => {

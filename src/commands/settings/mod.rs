@@ -54,7 +54,8 @@ pub fn run(action: &SettingsAction, console: &Console) -> Result<Exit, Failure> 
                 }
             }
 
-            // The sensors read the [sense] table, and restart with the daemon.
+            // Suggest a restart if the running daemon's settings have changed. Any `[sense]` setting counts, because
+            // the sensors read that table and restart with the daemon.
             if let Ok(previous) = previous
                 && file.file.is_none()
                 && (previous.is_outdated() || name.to_string().starts_with("sense."))

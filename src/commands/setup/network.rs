@@ -67,6 +67,7 @@ pub(super) fn configure_network(args: &NetworkArgs, console: &Console) -> Result
         };
 
     let mut files = NetworkFiles::open(args, &daemon_config)?;
+    // `confirm_missing` succeeds if the file exists.
     let has_key = nfs::confirm_missing(files.key_path, fs::symlink_metadata).is_ok();
     let is_keyless_allowed =
         args.upgrade || args.image || files.settings.parse_and_validate()?.gossip.require_key == Some(false);

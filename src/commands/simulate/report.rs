@@ -15,6 +15,7 @@ pub fn text(results: &[SimulationResults]) -> String {
         age.map_or("-".to_owned(), |age| format!("{age:.1} s ({:.2} T)", age / run.interval_seconds))
     };
     let seconds = |seconds: Option<f64>| seconds.map_or("-".to_owned(), |seconds| format!("{seconds:.1} s"));
+    // `offered` has samples only if hosts crashed. The simulation gives up on detecting them after 60 s plus 6 T.
     let format_crash_detection = |run: &SimulationResults| match run.crash_seconds {
         None if !run.offered.is_empty() => format!("not within {:.0} s", 60.0 + 6.0 * run.interval_seconds),
         other => seconds(other),

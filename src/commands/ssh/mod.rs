@@ -117,6 +117,8 @@ fn execute(
     };
 
     if should_name_host {
+        // This process becomes ssh, and never learns of a refusal. A user who is sent to the same host again within a
+        // short time may have been refused, so show how to get another.
         let could_use_other_host = launcher.chooses_by_rank() && has_other_host;
         let is_interactive = session_kind(args) == SessionKind::Interactive;
         if is_watched && is_interactive && could_use_other_host && last_host::is_repeated(environment, &host) {

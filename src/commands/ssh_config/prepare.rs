@@ -78,6 +78,7 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
         console.warn(format_args!("mpirun's logins may fail: {}", failure.message));
     }
 
+    // Remember which hosts failed, so that later logins try them last. Results for another account (`-l`) do not count.
     if login.options.login.is_none() {
         for (host, result) in &results {
             let has_failed = matches!(result, LoginCheckResult::OtherFailure { .. });
@@ -86,7 +87,8 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
     }
     detached::forget_refused_logins(&query.settings.environment, console);
 
-    // This host is tested too, because hosts that share the home directory need its key.
+    // A failed login to this host is not an error if jobs start here without ssh. It was tested because hosts that
+    // share the home directory need its key.
     let local = LocalHost::new(Work::Job);
     local.identify(&table, &query, &login);
     let is_optional_failure = |(host, result): &mut (&HostView, LoginCheckResult)| {

@@ -69,7 +69,8 @@ fn wait(args: &WaitArgs, console: &Console) -> Result<i32, Failure> {
         records.push(record);
 
         if remaining.is_empty() {
-            // A job that was rerun during the wait is judged by its successor.
+            // If a failed job has been rerun, wait for the rerun and use its result instead, unless the job was given
+            // by id.
             failed_jobs.retain(|(id, _)| {
                 if explicit_ids.contains(id) {
                     return true;
@@ -153,6 +154,8 @@ fn select_detached_jobs(session: &JobSession, args: &WaitArgs) -> Result<Selecti
     deferred_cancel::resume(session, &selection.snapshot);
     omissions::warn_of_unseen_failures(session, &selection.unseen_failures);
 
+    // Only jobs with a record have an exit status. A selected job without one is an error, except with `--all`, which
+    // skips it and the finished jobs.
     let stored = selection.snapshot.stored.iter();
     let recorded_ids: BTreeSet<JobId> = stored
         .filter(|job| !args.all || is_unfinished(&session.store, &selection.snapshot, job))

@@ -157,6 +157,8 @@ pub(super) fn parse_slurm(words: &[String]) -> Vec<Request> {
             request.words.push(value.clone());
         }
 
+        // `--gres` is a list, and each resource becomes an option. Those other than GPUs get a name with no
+        // translation.
         if name != "--gres" {
             requests.push(request);
             continue;
@@ -269,6 +271,7 @@ fn memory(size: &str, factor: usize) -> Option<String> {
     size::bytes(&format!("{size}{unit}")).ok()?.checked_mul(factor as u64).map(size::format_exact)
 }
 
+/// Adds what `--time` needs to be unambiguous: `90` gets `default_unit`, and `1:30` becomes `0:1:30`.
 fn time_limit(time: &str, default_unit: char) -> Option<String> {
     duration::parse_slurm(time)?;
     Some(match time.matches(':').count() {

@@ -115,6 +115,7 @@ fn warn_about_directives(
         advice.notes.push(format!("mpirun does not know the number of tasks: use mpirun -np {count}"));
     }
 
+    // Do not repeat advice that this terminal session has recently had for the same script.
     let is_empty = advice.notes.is_empty() && advice.additions.is_empty();
     if is_empty || !advice::is_due((script.invocation(), &advice), plan.request.id) {
         return;
