@@ -134,7 +134,9 @@ pub fn set(path: &Path, text: &str, name: &SettingName, values: &[String]) -> Re
         let text = format!("{leading_comments}{}", render_with_value(document.clone(), name, value));
         match FileSettings::parse(path, &text) {
             Ok((settings, unknown_keys)) => {
-                // A doubtful value is tolerated in an existing file, but is never written to one.
+                // This value has the right type. Return the text unless the file has an unknown key, or this value
+                // causes a warning. Warnings start with their setting's name, and those of other settings are
+                // tolerated.
                 let prefix = match &name.table_path[..] {
                     [table, pool] if table == "pool" => format!("pool {}:", excerpt(pool)),
                     _ => format!("{name}:"),

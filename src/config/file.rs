@@ -369,6 +369,7 @@ fn find_suspicious_values(root: &DeTable<'_>, settings: &FileSettings) -> Vec<(u
     let sizes = sizes.into_iter().filter_map(|(table, key, parsed)| {
         let value = entry(table, key)?;
         let MemorySize(bytes) = parsed?;
+        // The size was parsed leniently, so check it with the strict parser. An integer is a number of bytes.
         let text = value.get_ref().as_str().or_else(|| Some(value.get_ref().as_float()?.as_str()));
         let problem = match size::parse_memory(text.unwrap_or(&bytes.to_string())) {
             Err(error) => error.to_string(),

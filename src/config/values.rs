@@ -253,6 +253,7 @@ impl FromStr for TimeLimit {
         }
 
         let limit = duration::parse(text).ok().or_else(|| duration::parse_slurm(text));
+        // Reject any other bare number, such as `1.5`, and limits below a second.
         let limit = limit.filter(|limit| parse::number(text).is_none() && limit.as_secs() > 0);
         match limit.and_then(|limit| u32::try_from(limit.as_millis().div_ceil(1000)).ok()) {
             Some(seconds) => Ok(Self(seconds)),
@@ -386,7 +387,7 @@ impl FromStr for Timeout {
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
         match parse_seconds(text) {
-            // A run must finish before the next one starts a minute later.
+            // A longer wait would overlap the next run of `dns-update`, even from a crontab that runs it once a minute.
             Ok(seconds) if (0.1..=60.0).contains(&seconds) => Ok(Self(Duration::from_secs_f64(seconds))),
             Ok(_) | Err(_) => invalid_value(text, "a timeout between 0.1 and 60 seconds"),
         }
