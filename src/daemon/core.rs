@@ -52,7 +52,8 @@ use crate::scheduler::placement::pending::AdvertisedJobs;
 /// It also bounds the delay of a history sample.
 const POLL_TIMEOUT_MAX: Duration = Duration::from_secs(1);
 
-/// Bounds on the time between address checks. There are two per gossip interval, because two scans must agree.
+/// Bounds on the time between address scans. There are two per gossip interval, because a new address normally needs
+/// two scans that agree.
 const ADDRESS_SCAN_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const ADDRESS_SCAN_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
@@ -261,6 +262,7 @@ impl CoreThread {
             self.transport.handle_input(NodeInput::LocalStateChanged);
         }
 
+        // The first request gets the sample from startup. Publishing it can make another one due.
         while std::mem::take(&mut self.transport.is_sample_due) {
             match self.sensors.take_initial_sample() {
                 Some(sample) => self.publish_sample(sample),
@@ -387,6 +389,7 @@ impl CoreThread {
             log::log_suppressed_line_count(suppressed_line_count);
         }
 
+        // Notify systemd only if the client thread has run since the last time, so that a hang of either thread counts.
         if let Some(interval) = housekeeping.watchdog_interval
             && housekeeping.next_watchdog_time <= now
             && self.client_thread_heartbeat.swap(false, Ordering::Relaxed)
@@ -474,12 +477,14 @@ impl CoreThread {
             self.resolve_seeds();
         }
 
+        // A host without an address does not gossip. It contacts the seeds as soon as it has one.
         self.transport.membership.set_messaging_disabled(no_address_reason.is_some());
         self.transport.membership.avoid_address_family(now, self.address_tracker.unresponsive_ip_family());
         if had_no_address && no_address_reason.is_none() {
             self.transport.handle_input(NodeInput::Seeds(self.address_tracker.seeds().addresses.clone()));
         }
 
+        // When contact with all peers is lost, resolve the seeds again, because they may have moved.
         let has_no_peers = no_address_reason.is_none() && self.transport.has_no_peer_contact();
         if has_no_peers && !housekeeping.had_no_peers {
             self.resolve_seeds();
@@ -528,6 +533,8 @@ impl CoreThread {
             facts::mark_sshd_missing(&mut sample);
         }
         let now = clock::now();
+        // A failing check drains this host only while few others are drained by theirs, so that a common fault cannot
+        // drain the whole lab.
         let member = &self.transport.membership;
         self.health.drain_if_check_failing(now, self.settings.interval.get(), &mut sample, || {
             facts::may_drain_local_host(member.node().id(), &member.hosts(now))
@@ -549,6 +556,7 @@ impl CoreThread {
         let now = clock::now();
         if self.warnings.is_update_due(now) {
             let mut symptoms = self.sensors.symptoms(now);
+            // The history stores the kernel's count of kills, which also reveals those from before this daemon started.
             if let Some(feed) = &mut self.history {
                 symptoms.last_oom_kill_at =
                     symptoms.last_oom_kill_at.or(feed.oom_kills.update(now, symptoms.oom_kills));

@@ -148,6 +148,8 @@ impl GpuLocks {
     /// Updates this daemon's locks and finds those of other networks. After an error, the GPUs of other networks stay
     /// as they were last seen.
     fn lock_and_probe(&mut self, now: Timestamp, wanted_gpu_mask: u32) -> io::Result<()> {
+        // Removing a lock releases it. Keep a `Grant` lock while its GPU is granted, and a `Next` lock until it expires
+        // or its GPU is granted or no longer wanted.
         let granted = self.ledger_state.granted;
         self.granted_gpu_locks.retain(|id, _| granted & id.mask() != 0 && self.ids.contains(id));
         self.next_locks.retain(|id, (_, expires_at)| wanted_gpu_mask & !granted & id.mask() != 0 && now < *expires_at);
@@ -203,6 +205,7 @@ impl GpuLocks {
             {
                 self.granted_gpu_locks.insert(id, lock);
             }
+            // If the lock could not be taken, another network granted the GPU first.
             (!is_held && !self.granted_gpu_locks.contains_key(&id)).then_some(GpuLockKind::Grant)
         } else if is_taken(GpuLockKind::Grant)? {
             Some(GpuLockKind::Grant)

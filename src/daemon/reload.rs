@@ -107,6 +107,7 @@ fn read_config(
     running_settings: &DaemonSettings,
     stalls: &StallTracker,
 ) -> Result<ReloadedConfig, String> {
+    // A child process tries each read first, because a thread that hangs on FUSE would make the daemon unkillable.
     let track_file_read = |path: &Path| {
         let stall_guard = stalls.track_call(&Arc::from(format!("reading {}", path.display())));
         fuse::read_in_child_process(path);

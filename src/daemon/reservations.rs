@@ -72,12 +72,14 @@ pub(crate) struct ReservationServiceHandle {
     events: Receiver<SubscriptionTopic>,
     /// Readable when there are events, or the daemon is stopping.
     pub(super) waker: Arc<Waker>,
-    /// A call that timed out. Until it is answered, further calls fail at once.
+    /// The reply channel of the last call that timed out.
     overdue_reply_receiver: Option<Receiver<Reply>>,
 }
 
 impl ReservationServiceHandle {
     pub(super) fn call_core_thread(&mut self, client: ClientProcess, operation: ReservationOperation) -> Reply {
+        // After a timeout, refuse calls at once until the late reply arrives, so that a stalled core does not cost each
+        // client a second. That reply is never read: its presence in the channel shows that the core has recovered.
         if self.overdue_reply_receiver.as_ref().is_none_or(|pending_reply| !pending_reply.is_empty()) {
             let (reply, replies) = channel::bounded(1);
             // The core thread ends only with the process.
@@ -213,6 +215,7 @@ impl ReservationService {
     /// Runs timers, sends messages and events, and reports changed reservations to other hosts.
     pub fn run(&mut self, transport: &mut Transport) {
         let now = clock::now();
+        // Run the timers on every call while anything is reserved or waiting, and otherwise at most once a second.
         let is_idle = self.deadline(transport).is_none() && self.state_at_last_tick == ReportedState::default();
         let is_tick_due = !is_idle || self.next_idle_tick <= now;
         if is_tick_due {
@@ -292,8 +295,8 @@ fn answer_hold_request(
     job: Option<HeldJob>,
 ) -> HoldReservationAnswer {
     match job {
-        // Refuse a request that names another host, unless its job is already running. A running job has a nonzero mask
-        // even if it uses no GPU. A host's id changes with its address, and a running job must keep its reservation.
+        // Refuse a request that names another host, unless its job is already running, because this host's id changes
+        // with its address. A running job sends a nonzero mask even if it uses no GPU.
         _ if hold.host != local_id && hold.active_gpu_mask == 0 => HoldReservationAnswer::WrongDaemon,
         Some(job) => endpoint.ledger.hold_job(clock::now(), hold, owner, job),
         None => endpoint.ledger.hold(clock::now(), hold, owner),

@@ -113,6 +113,7 @@ impl Threads {
             max_datagram_bytes: max_datagram,
         };
         let identity = address_tracker.identity().clone();
+        // Finding peers through DNS requires a key, so that DNS alone cannot admit a host.
         let is_discovery_enabled = settings.discovery && keyring.has_secret_key();
         let membership =
             Membership::new(now, gossip_settings, identity, settings.network.as_str(), keyring, start_params);
@@ -159,6 +160,7 @@ impl Threads {
         let path = drain_path.with_extension("history");
         let history = (hours > 0)
             .then(|| HistoryStore::open(now, path, hours, settings.history_records_users, backfill_receiver, samples));
+        // The client thread has one waker, which history samples and the stop request share with reservation events.
         let samples = WakingSender { sender, waker: Arc::clone(&reservation_handle.waker) };
 
         let mut core = CoreThread {

@@ -60,6 +60,7 @@ impl SharedSocketListener {
 
     /// Returns a new connection and whether its user is served, or fails with `WouldBlock`.
     pub(super) fn accept(&self) -> io::Result<(UnixStream, bool)> {
+        // The waker stands in for a listening socket in `poll`, so it must stay readable while connections are queued.
         self.waker.clear();
         let connection = self.connections.try_recv().map_err(|_| io::ErrorKind::WouldBlock)?;
         if !self.connections.is_empty() {

@@ -55,6 +55,8 @@ impl JobListingTasks {
             return pending();
         }
 
+        // The channel has no buffer, so the thread, and with it the entry, lasts until the client fetches the reply or
+        // the send times out.
         let (sender, result) = channel::bounded(0);
         let core = core.clone();
         let send_job_list = move || {

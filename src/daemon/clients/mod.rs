@@ -232,6 +232,7 @@ impl Connection {
             return ConnectionAction::KeepOpen;
         };
 
+        // Wait until the whole request has arrived, and then check its user. A malformed request ends the connection.
         let reply = match request_len(*header) {
             Ok(length) if rest.len() < length => return ConnectionAction::KeepOpen,
             // The protocol does not allow pipelining.
@@ -380,6 +381,7 @@ fn poll_descriptors(
     let earliest_deadline = connections.iter().map(|connection| connection.deadline).min();
     let accept_resumes_at = listeners.is_empty().then_some(accept_paused_until);
     let deadline = earliest_deadline.into_iter().chain(accept_resumes_at).chain(watchdog_deadline).min();
+    // The extra millisecond keeps the poll from returning just before the deadline.
     let to_timeout_millis =
         |deadline: Timestamp| u16::try_from(deadline.since(now).as_millis() + 1).unwrap_or(u16::MAX);
     poll(&mut poll_fds, PollTimeout::from(deadline.map(to_timeout_millis)))?;

@@ -248,6 +248,7 @@ impl RequestHandler {
     }
 
     fn table(&mut self, now: Timestamp, user: UserId) -> SharedReply {
+        // Without pending jobs, all users share one cached table.
         let user = (!self.pending.is_empty()).then_some(user);
         if let Some(table) = cached_table_if_fresh(now, self.cached_tables_by_user.get(&user)) {
             return table;
@@ -380,6 +381,7 @@ impl RequestHandler {
     /// Accepts facts from a helper. Root and the daemon's user may submit any; the facts.d user only custom facts and
     /// checks.
     fn handle_submitted_facts(&mut self, user: UserId, facts: OptionalFacts) -> Reply {
+        // The facts show which helper sent them: the one that runs `facts.d` and the checks, or the GPU sensor.
         let is_from_programs =
             facts.iter().any(|(number, _)| permitted_fact_kind(FactSource::Programs, number).is_some());
         let source = if is_from_programs { FactSource::Programs } else { FactSource::Sensor };
@@ -389,7 +391,7 @@ impl RequestHandler {
             return Reply::Refused("only this host's own sensors may submit metrics".to_owned());
         }
 
-        // An empty message does not identify its helper.
+        // A message replaces its helper's earlier facts. Ignore an empty one, whose helper is unknown.
         if facts.iter().len() > 0 {
             if source == FactSource::Sensor {
                 self.gpu_ids = GpuId::from_sensor_facts(&facts);
@@ -429,6 +431,7 @@ impl RequestHandler {
             );
         }
 
+        // The change takes effect even if it cannot be saved.
         let drain_record = order.map(DrainRecord::new);
         let write_result = drain::write(&self.info.drain_path, drain_record.as_ref());
         let _ = self.core_commands.send(CoreCommand::DrainChanged(drain_record));

@@ -29,6 +29,7 @@ struct CachedRow {
 
 impl CachedRow {
     fn new(row: &Arc<Row>) -> Self {
+        // Decode the row as of its metadata's creation (`introduced`). `current_rows` adds the time since then.
         let host = facts::host_view_from_row(row, row.introduced);
         let cores = host.cores;
         let uptime_seconds = host.uptime_seconds;

@@ -127,7 +127,7 @@ impl SnapshotReader {
         let deadline = requested_at.after(REPLY_TIMEOUT);
         loop {
             self.latest = self.replies.recv_timeout(deadline.since(clock::now())).map_err(|_| CoreThreadBusyError)?;
-            // Skip late replies to earlier requests.
+            // Skip late replies to earlier requests. Any new snapshot answers a refresh, but a probe needs its own.
             if self.latest.taken_at >= requested_at
                 && (request == SnapshotRequest::Refresh || request == self.latest.request)
             {

@@ -70,6 +70,7 @@ pub(crate) struct AddressTracker {
     interval: Duration,
     allowed_networks: NetworkList,
     seeds: ResolvedSeeds,
+    /// Whether to advertise a network address even if all peers are on loopback.
     may_leave_loopback: bool,
     identity: Identity,
     state: AdvertisingState,
@@ -157,6 +158,8 @@ impl AddressTracker {
                 tracker.identity = tracker.identity_with_addresses(chosen_addresses)?;
                 tracker.state = AdvertisingState::AdvertisedSince(now);
             }
+            // Start without an address and wait for one. The exception is an address or interface from the command line
+            // that is missing although the network is up.
             Err(error) if error.is_transient() || !settings.is_address_from_flags => {
                 // Check the metadata size now, even though the network is down.
                 tracker.identity_with_addresses(AdvertisedAddresses {
@@ -337,6 +340,7 @@ impl AddressTracker {
             self.unconfirmed_identity = None;
             return None;
         }
+        // Unless the previous scan found the same new address, only remember it.
         if !is_identity_unchanged
             && !is_change_confirmed
             && self.unconfirmed_identity.as_ref().map(|unconfirmed_identity| unconfirmed_identity.endpoint)
@@ -435,6 +439,7 @@ impl AddressTracker {
             Family::V6 => Family::V4,
         };
 
+        // Count the silence from the last reply, or from when the address was advertised if none has come since.
         let timeout_after_first_reply = (self.interval * NO_REPLY_TIMEOUT_IN_INTERVALS).max(NO_REPLY_TIMEOUT_MIN);
         let (last_reply, timeout) = match activity.last_received(family) {
             Some(last_reply) if last_reply >= since => (last_reply, timeout_after_first_reply),

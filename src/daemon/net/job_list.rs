@@ -180,7 +180,8 @@ fn verify_peer_for_large_reply(now: Timestamp, membership: &mut Membership, host
     }
 }
 
-/// This host's jobs as `viewer` may see them, and the number of jobs that were examined.
+/// This host's jobs as `viewer` may see them, and the number of jobs examined, by which remote queries are rate
+/// limited.
 fn snapshot_local_jobs(
     now: Timestamp,
     membership: &Membership,
@@ -254,6 +255,7 @@ fn running_to_local_job<'a>(
     LocalJob {
         // An older client names no job. Its request number is random, and the same on all of its hosts.
         id: held.job.map_or(JobId::from_random(held.request), |job| job.id),
+        // The job of an older client is listed without a user.
         user: held.job.and(user),
         label: held.job.map_or("", |job| &job.label),
         age_seconds: u32::try_from(now.since(held.started_at).as_secs()).unwrap_or(u32::MAX),

@@ -169,6 +169,8 @@ pub(crate) fn resolver_loop(
         }
         had_unresolved_names = has_unresolved_seeds;
 
+        // Repeat the lookups soon while a name is unresolved or no peer is heard, and otherwise rarely. With nothing to
+        // look up, wait for the next request.
         let has_names_to_resolve =
             needs_discovery || seed_hosts.iter().any(|host| matches!(host, HostAddress::Name(..)));
         let should_retry = has_unresolved_seeds || has_no_peer_contact();

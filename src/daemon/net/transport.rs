@@ -138,6 +138,7 @@ impl Transport {
                 self.run_membership_actions();
             }
             SocketEvent::Refused { address, original_payload: quoted } => {
+                // ICMP can be forged, so the error counts only if it quotes a datagram that was just sent there.
                 if self.recent_sends.contains(clock::now(), address, quoted) {
                     self.handle_input(NodeInput::PortUnreachable { address });
                 }

@@ -58,6 +58,7 @@ impl UserNameCache {
             *lookup = Lookup { is_retry: true, ..Lookup::start(uid) };
         }
 
+        // `None` is a lookup that is still running, and `Some(None)` one that failed.
         match lookup.result.get() {
             Some(Some(name)) => Some(name.clone()),
             None if !lookup.is_retry => None,

@@ -22,7 +22,7 @@ use crate::sensors::consumers::{BACKGROUND_WINDOW, ConsumerFinder, Measurement, 
 /// The time between measurements on a busy host. One that takes longer than this has hung.
 const BUSY_PERIOD: Duration = Duration::from_secs(30);
 
-/// The same on an idle host whose last result could become wrong without any change in the totals.
+/// The time between measurements on an idle host, where one program can replace another without changing the totals.
 const IDLE_PERIOD: Duration = Duration::from_secs(900);
 
 /// How long the last result stays published while measurements fail, as they do on a thrashing host.

@@ -229,6 +229,7 @@ impl Sensors {
             period => previous_elapsed / period != elapsed / period,
         });
 
+        // If this thread could do all the reads itself, the sample is ready at once. Otherwise wake the sampler.
         if state.read_nonblocking_probes(&self.shared, now) && state.all_reads_done_or_stalled(now) {
             self.pending_sample = Some(PendingSample { deadline: now, has_replacement_thread: false });
             return;
@@ -331,6 +332,7 @@ fn sampler_loop(shared: &SharedSamplerContext) {
         state = shared.lock_state();
         state.metric_readings.update(now, value);
         state.slots[index] = MetricSlot { state: MetricReadState::Idle, probe: Some(probe) };
+        // If the mount table has changed, read the other metrics again, because their paths may lead elsewhere.
         if !has_stalled && *state.metric_readings.mounts() != mounts {
             state.request_metrics_with_outdated_mounts();
         }

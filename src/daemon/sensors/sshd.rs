@@ -45,6 +45,8 @@ impl SshdCheck {
             self.record_sshd_seen();
         }
 
+        // A missing listener counts only if sshd has been seen and has had time to start. Any other result, including
+        // an error, restarts the confirmation time.
         match &reading.addresses {
             Ok(listeners) if listeners.iter().any(is_reachable) => self.record_sshd_seen(),
             Ok(_) if self.has_seen_sshd && self.grace_period_end.is_none_or(|end| reading.read_at >= end) => {

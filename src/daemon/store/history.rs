@@ -109,6 +109,7 @@ impl HistoryStore {
         let hosts = rows.iter().map(|row| facts::host_view_from_row(row, taken_at));
         self.recorder.history.set_contact(Contact { local_id, silence, is_isolated });
         self.recorder.history.record_host_samples(taken_at, hosts.clone());
+        // Start new writes only if the previous ones have finished, without waiting for them.
         if self.wait_for_writes(Duration::ZERO) {
             let writes = self.recorder.due_writes();
             self.write_in_background(writes);
@@ -124,6 +125,8 @@ impl HistoryStore {
     /// Processes the queued backfill messages and returns the replies.
     fn handle_backfill_messages(&mut self) -> Vec<(NodeId, BackfillMessage)> {
         let mut outgoing = Vec::new();
+        // All replies of one step share a limit on pieces. Messages that arrive during this loop wait for the next
+        // step.
         let mut pieces_sent = 0;
         for (received_at, peer, message) in self.backfill_receiver.try_iter().take(self.backfill_receiver.len()) {
             let replies = self.recorder.history.handle_backfill_message(received_at, peer, &message, &mut pieces_sent);
@@ -256,6 +259,7 @@ fn restore(recorder: &mut Recorder, path: &Path) -> io::Result<()> {
     files.push((FileRole::Current, file));
     recorder.open(files).map_err(io::Error::other)?;
 
+    // A negative age means that the file is dated in the future. One second of that is tolerated.
     if recorder.has_set_file_aside() {
         warn!("the date of {} does not fit the clock; it is kept until the clock is corrected", path.display());
     } else if let Some(age @ ..-1) = recorder.file_age_seconds {
