@@ -157,6 +157,7 @@ fn start_polling(
             }
         }
 
+        // Mark the user's own GPUs. A failure fails the whole update in the GPU view, but elsewhere only adds a note.
         if needs.own_gpus {
             own_gpus.annotate_own_gpus(&query, &mut table)?;
         } else if table.hosts.iter().any(|host| is_focused(host) && Gpus::has_unidentified_user(host))

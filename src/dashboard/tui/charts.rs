@@ -135,6 +135,7 @@ impl Metric {
         let mut points = Vec::new();
         for column in 0..column_count {
             let newest = column * step_count / column_count;
+            // If there are more columns than steps, each column still covers one step.
             let oldest = ((column + 1) * step_count / column_count).max(newest + 1);
             let indices = (newest..oldest).filter_map(|step| step.checked_sub(missing_steps));
             if let Some(value) = indices.filter_map(|index| *series.mean.iter().nth_back(index as usize)?).max() {
