@@ -21,7 +21,8 @@ pub(super) struct SessionStreams {
 }
 
 pub(super) enum Session {
-    /// A new ssh process. If it has a slot in the connection pool, it leaves a master process there for later jobs.
+    /// A new ssh process. If it has a place (*slot*) in the connection pool, it leaves a *master* there: a background
+    /// ssh that keeps the login open for later jobs.
     Login(Child, Option<ConnectionSlot>),
     Reused(ControlClient, ConnectionSlot),
     /// The supervisor's input is a socket, which can be shut down while another thread still writes to it.
@@ -62,7 +63,7 @@ impl Session {
         let (stdout, output) = io::pipe()?;
         let (stderr, errors) = io::pipe()?;
 
-        // If this fails, the session does not open.
+        // A failure is only logged here, because `wait_until_open` then returns false.
         if let Err(error) = master.request_session(command, variables, [input.as_fd(), output.as_fd(), errors.as_fd()])
         {
             tracing::debug!("cannot reuse the connection: {error}");

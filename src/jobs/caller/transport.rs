@@ -54,7 +54,7 @@ impl Transport {
         matches!(self, Self::Ssh(ssh) if ssh.may_prompt)
     }
 
-    /// Whether the job uses the connection of a `ControlMaster` that the user has started.
+    /// Whether the job uses a connection that the user has shared with `ControlMaster`, outside the pool.
     pub fn shares_connection(&self) -> bool {
         matches!(self, Self::Ssh(ssh) if ssh.shares_connection)
     }
@@ -73,7 +73,8 @@ fn nice_increment(requested: u8) -> u8 {
 pub(super) struct SshTransport {
     ssh: SshCommand,
     config: EffectiveConfig,
-    /// Taken by the session.
+    /// The job's *slot* in the connection pool: the exclusive use of one *master*, a background ssh that keeps a login
+    /// open for later jobs. The master may not exist yet.
     pooled_connection: Cell<Option<PooledConnection>>,
     /// Whether ssh may ask for a password or about a host key.
     may_prompt: bool,
@@ -90,7 +91,8 @@ impl SshTransport {
 
         // ssh's own keep-alive would end the job during an outage that `lost_after` allows.
         let mut ssh = ssh.with_options(&[("ServerAliveInterval", "0".to_owned())]).with_flag("-T");
-        // This ssh ends with the job, and would end every session that shares its connection.
+        // Do not let the user's configuration share this ssh's own connection. It ends with the job, and would take the
+        // other sessions with it.
         if config.is_foreground_master {
             ssh = ssh.with_options(&[("ControlMaster", "no".to_owned())]);
         }
@@ -99,7 +101,7 @@ impl SshTransport {
         let has_forwards = !forwards.is_empty() || has_forward_option(&ssh);
         let pooled_connection = match pooled_connection {
             Some(unused) if has_forwards => {
-                // Frees the slot for other jobs at once.
+                // A job with forwardings needs a connection of its own, so it frees its slot.
                 drop(unused);
                 None
             }

@@ -114,6 +114,7 @@ impl LocalJobs<'_> {
         let is_running = owner.is_running();
         let store = self.store_containing_job(*id);
         match store.progress(*id) {
+            // A recorded end is the answer, unless it is a presumed `lost` and the owner still runs.
             Ok(JobProgress::Ended(_, end)) if end.state != JobState::Lost || is_running != Some(true) => {
                 Outcome::Ended(end)
             }
@@ -122,6 +123,7 @@ impl LocalJobs<'_> {
                 owner.unsaved_end().map_or(Outcome::Running, Outcome::Ended)
             }
             Err(error) if !matches!(error, RecordError::Missing) => Outcome::Failed(error.to_string()),
+            // The owner is on another host, so its absence here proves nothing.
             _ if is_running.is_none() && owner.host != local_hostname() => {
                 Outcome::Failed(format!("the login reached {} instead of {}", local_hostname(), owner.host))
             }
@@ -145,6 +147,7 @@ impl LocalJobs<'_> {
 
         for TargetJob { id, owner, .. } in jobs.iter().cloned() {
             let store = self.store_containing_job(id);
+            // If the request names no owner, the record shows whether the job still waits or has one by now.
             let owner = match (owner, store.load(id)) {
                 (None, Ok(StoredJob { record, progress: JobProgress::Waiting })) => {
                     outcomes.push((id, cancel_before_start(store, &record)));

@@ -180,7 +180,8 @@ impl RemoteHost {
             deadline::forbid_prompts(&mut command);
         }
 
-        // The thread that reads the reply can outlast a timeout, so either side may return the permit.
+        // The permit limits concurrent logins. The reading thread returns it once the login is complete, and this
+        // thread does so after a failure or timeout.
         let permit = Arc::new(AtomicCell::new(Some(LoginPermit::acquire())));
         let shared_permit = Arc::clone(&permit);
         let result = deadline::run(command, timeout, move |stdin, stdout| {

@@ -115,6 +115,7 @@ fn signal_until_jobs_end(
             }
         }
 
+        // A job without a listed process on this host is over. It counts as cancelled if this loop tried to stop it.
         for (id, outcome) in
             outcomes.iter_mut().filter(|(id, outcome)| **outcome == Outcome::Running && !remaining.contains(*id))
         {
@@ -125,6 +126,7 @@ fn signal_until_jobs_end(
             };
         }
 
+        // List again at once, to confirm the new process ids before signalling them.
         if has_new_process {
             continue;
         }
