@@ -184,8 +184,9 @@ impl DetachedLaunch {
             || signal.is_some()
             || has_reported)
         {
-            // A queued job could not start. It fails if `--wait` has expired, stalls until its user acts if logins were
-            // refused, and is otherwise delayed by the runner.
+            // A queued job has failed to start or to pass its check, and nobody has stopped this launch. The job fails
+            // if `--wait` has expired, is set aside (*stalled*) if logins were refused, and is otherwise left for the
+            // runner to try later.
             let has_wait_expired =
                 self.submission.wait_limit.is_some_and(|limit| age(self.submission.submitted) >= limit);
             let end = EndRecord::now(JobState::Failed, Some(status.code), message.clone());
@@ -259,6 +260,7 @@ impl DetachedLaunch {
             return Ok(false);
         }
 
+        // Without a single `supervisor`, this process is the coordinator, which writes the log and owns the job.
         let log = if supervisor.is_none() { Some(paths::open_log(&record.log)?) } else { None };
         // The runner, and with it its copy of the ticket, may end as soon as the start is recorded.
         let ticket_warning = if log.is_some() { kerberos::keep_own_ticket().err() } else { None };
@@ -272,7 +274,7 @@ impl DetachedLaunch {
         nfs::revalidate_parent(&record.log);
         if self.submission.is_attended {
             self.store.create(record, Some(&start)).map_err(record_start_error)?;
-            // The submitter may have been killed.
+            // The id tells the submitter that the job has started. The write fails if the submitter was killed.
             let _ = writeln!(io::stdout(), "{}", record.id);
         } else {
             let is_first_to_start = self.store.start(record.id, &start).map_err(record_start_error)?;
@@ -307,6 +309,7 @@ impl DetachedLaunch {
 impl LaunchObserver for DetachedLaunch {
     fn try_authorize_start(&self, hosts: &[HostView], supervisor: Option<HostProcess>) -> bool {
         let mut state = self.state();
+        // The logins have worked. Record that before releasing the lock, for the launches that wait for it.
         if let Some(_lock) = state.login_lock.take()
             && let Some(key) = self.login_key()
         {
@@ -354,6 +357,7 @@ impl LaunchObserver for DetachedLaunch {
         let has_worked = |connection: &Connection| {
             connection.ssh.is_none() || history.has_check_passed_recently(&(&key, connection.host.id))
         };
+        // Launches take turns at a login that has not worked recently, so that they are not all refused at once.
         let lock = history.lock(&name, || connections.iter().all(has_worked));
         self.state().login_lock = lock;
     }

@@ -171,7 +171,8 @@ impl LoginHistory {
         self.remove(|name| name.starts_with(PASSED_CHECK_FILE_PREFIX) || name.starts_with(OFFER_FILE_PREFIX));
     }
 
-    /// Forgets the refusals if their logins may be repeated, and otherwise returns the time until then.
+    /// Forgets the refusals if a retry of their logins is due, and counts that retry. Returns the time until it is due,
+    /// or `None` if no refusal is left.
     pub fn expire_refusals(&self, is_user_present: bool) -> Option<Duration> {
         let refused_at = self.refusal_names().filter_map(|name| self.modified(&name)).max()?;
         let count = fs::read_to_string(self.0.join(RETRIES_FILE)).ok().and_then(|text| text.parse().ok());

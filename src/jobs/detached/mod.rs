@@ -93,6 +93,7 @@ pub(crate) fn stalled(store: &JobStore, origin: &str) -> StalledJobs {
     let queue = Queue::of_host(store, origin);
     let runner = queue.runner();
     let is_runner_of_other_boot = runner.as_ref().is_some_and(|runner| !runner.is_of_this_boot());
+    // If no runner is registered, only the submitting host concludes that it has died.
     let is_runner_dead = runner.map_or(origin == local_hostname(), |runner| runner.is_running() == Some(false));
 
     let listing = queue.list().unwrap_or_default();
@@ -125,6 +126,7 @@ pub(crate) fn resume_local_jobs(store: &JobStore, console: &Console) {
 
     let has_jobs = !listing.waiting.is_empty() || !listing.stalled.is_empty();
     if has_jobs && !retry_refused_logins(&queue, &listing, console) {
+        // The stalled jobs would be refused again, so leave them out of the restart.
         listing.stalled.clear();
     }
     restart_jobs(store, &queue, &listing, console);
@@ -208,7 +210,8 @@ fn retry_refused_logins(queue: &Queue, listing: &QueueListing, console: &Console
         return true;
     }
 
-    // Refusals apply only to the credentials that were refused, so others need no expiry.
+    // Retry if the pause is over, or if this session brings credentials that have been neither refused nor offered
+    // since the latest refusal.
     let credentials = Credentials::current(true);
     let is_refused = history.has_refusal_of(&credentials);
     let has_changed = !is_refused && history.record_offer(&credentials);

@@ -103,6 +103,7 @@ pub(super) fn check(
 
     let was_refused =
         earlier_refusal.is_some() || failed_hosts.iter().any(|failed| failed.kind == StartFailure::Refused);
+    // An inconclusive pass on this host is enough only if no other host has refused a login.
     let Some(host) = accepting_host.filter(|host| is_conclusive(host) || !was_refused) else {
         return earlier_refusal.map_or_else(|| judge_failures(&failed_hosts, host_count, &search), Ok);
     };
@@ -186,6 +187,7 @@ fn skip_refusing_hosts(
     let refusing_hosts: Vec<_> = hosts.extract_if(.., |host| refusals.iter().any(|(id, _)| *id == host.id)).collect();
 
     hosts.retain(|host| host.is_available());
+    // After this many refusals, risk no further login. Keep only the best host, and only if it needs none.
     if refusing_hosts.len() >= FAILED_LOGINS_MAX {
         hosts.truncate(1);
         hosts.retain(|host| launcher.is_direct(host.id));

@@ -161,7 +161,7 @@ impl Queue {
         let bytes = submission.encode()?;
         let write = |mut file: &File| file.write_all(&bytes).and_then(|()| file.sync_all());
         match OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path) {
-            // An interrupted rerun has left it, and every rerun of a job has the same id.
+            // Replace the file that an interrupted rerun has left. Every rerun of a job has the same id.
             Err(error) if error.kind() == ErrorKind::AlreadyExists && submission.record.rerun_of().is_some() => {
                 atomic_file::write_unsynced_with(&path, write)?;
             }
@@ -221,7 +221,8 @@ impl Queue {
         Ok(false)
     }
 
-    /// A file server has its own clock, so the time of an incomplete file is compared only with that of its directory.
+    /// The time since the job was submitted. If its file is unreadable, the age is measured up to the directory's last
+    /// change, because the file server's clock may differ from this host's.
     fn saved_job_age(&self, id: JobId) -> Option<Duration> {
         let modified = |path: &Path| fs::metadata(path).and_then(|metadata| metadata.modified()).ok();
         match self.read(id) {
@@ -251,7 +252,8 @@ impl Queue {
         let is_waiting = || matches!(store.progress(id), Ok(JobProgress::Waiting));
         let is_missing =
             |suffix| nfs::metadata(&self.file(id, suffix)).is_err_and(|error| error.kind() == ErrorKind::NotFound);
-        // The file may be renamed in either direction meanwhile.
+        // Stalling or resuming the job may rename the file meanwhile, so its plain name is tested both before and after
+        // the stalled one.
         if !is_waiting() || !["", STALLED_SUFFIX, ""].into_iter().all(is_missing) {
             return None;
         }

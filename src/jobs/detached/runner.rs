@@ -225,6 +225,7 @@ impl Runner {
         let result = self.retries.update(|id| self.jobs.contains_key(&id), &mut self.log);
         self.log.check("watch the jobs that have retries", result);
 
+        // The runner may exit if no job waits, no attempt may need a retry, and no stalled job will be queued again.
         let is_empty =
             self.read_queue()? && !retries::is_any_possible(&self.store)? && self.stalled_jobs_to_retry()?.is_empty();
         self.publish_delays();
@@ -342,7 +343,8 @@ impl Runner {
         Ok(())
     }
 
-    /// The stalled jobs, if they may start at the next retry of refused logins without their user's help.
+    /// The stalled jobs to queue again when refused logins are next retried. There are none unless the refused login
+    /// has worked before, which suggests a passing fault on the hosts.
     fn stalled_jobs_to_retry(&self) -> io::Result<BTreeSet<JobId>> {
         if self.stalled_retry_count >= STALLED_RETRIES_MAX
             || !LoginHistory::for_queue(&self.queue).has_refused_login_worked()
@@ -377,6 +379,7 @@ impl Runner {
             if matches!(self.store.progress(id), Ok(JobProgress::Started(_) | JobProgress::Ended(..))) {
                 self.queue.remove(id);
             }
+            // Without its file, the job has started, ended, stalled or been deleted, so the launch's result is moot.
             if matches!(self.queue.file(id, "").try_exists(), Ok(false)) {
                 self.handle_removed_job(id);
                 continue;
@@ -389,6 +392,7 @@ impl Runner {
     }
 
     fn handle_removed_job(&mut self, id: JobId) {
+        // A job that has started shows that logins work again.
         if self.stalled_retry_count > 0
             && matches!(self.store.progress(id), Ok(JobProgress::Started(_) | JobProgress::Ended(Some(_), _)))
         {

@@ -205,7 +205,7 @@ fn enqueue(
     store_job(submission, store, queue).map_err(queue.failure("write to"))?;
 
     if let Err(failure) = runner::wake_or_start_runner(store, queue) {
-        // Another submission's runner may have started the job.
+        // Withdraw the job, unless a runner that another submission started has launched it already.
         if store.end_before_start(id, &EndRecord::now(JobState::Failed, None, None)).unwrap_or(true) {
             let _ = store.remove(id);
             queue.remove(id);
@@ -213,7 +213,7 @@ fn enqueue(
         }
     }
 
-    // A new runner does not report a ticket that it cannot copy.
+    // Pass the Kerberos ticket again, because a runner that has just started only logs a failure to copy it.
     pass_ticket_to_runner(queue, true, console);
     store.expire_saved_submissions_if_due();
     report_resumed_jobs(resumed_count, console);
@@ -236,6 +236,7 @@ fn needs_new_runner(pid: i32, submission: &Submission, may_start_locally: bool) 
     }
 
     let Some((own, runner)) = ProcessContext::current().zip(ProcessContext::of_process(pid)) else { return false };
+    // Keep the runner if it allows something that this process does not, or if context and executable are the same.
     if !own.includes(&runner) || runner.includes(&own) && !is_other_release {
         return false;
     }
@@ -345,7 +346,7 @@ fn launch_interactively(submission: &Submission, console: &Console) -> Result<i3
         }
     }
 
-    // `wait` would close it, which stops the child.
+    // Keep the child's input open. `wait` would close it, which aborts the launch.
     let _child_stdin = child.stdin.take();
     let status = child.wait().map_err(io_error_mapper("launch the job"))?;
     Ok(status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0)))

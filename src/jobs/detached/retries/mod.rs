@@ -114,6 +114,7 @@ impl Retries {
 
         for &id in ids.difference(&self.queue.list()?.stalled) {
             if let Err(error) = self.take_step(id, log) {
+                // `InvalidData` ends the retries. It is no error if the job has just stopped needing them.
                 if error.kind() == ErrorKind::InvalidData && self.has_become_final(id) {
                     continue;
                 }
@@ -157,6 +158,8 @@ impl Retries {
         }
     }
 
+    /// Whether the retry must still wait. A quick failure is followed by a pause, counted from the survey's
+    /// confirmation.
     fn is_pausing(&self, StoredJob { record, progress }: &StoredJob) -> bool {
         let (JobProgress::Ended(Some(start), end), Some(attempt)) = (progress, record.attempt()) else { return false };
         let pause = retries::pause(attempt.number, end.state, Duration::from_secs(end.at.saturating_sub(start.at)));
@@ -177,6 +180,7 @@ impl Retries {
             JobProgress::Waiting => {}
             JobProgress::Started(_) => status.state = JobState::Running,
             JobProgress::Ended(Some(_), end) => status.state = end.state,
+            // The attempt never started, so it needs no survey. It is not retried if it has used up `--wait`.
             JobProgress::Ended(None, end) => {
                 status.state = end.state;
                 status.has_stopped = true;
