@@ -42,7 +42,8 @@ pub(super) struct ProcessTree {
 
 impl ProcessTree {
     pub fn running_processes(self) -> Vec<Stat> {
-        // Start times have a resolution of 10 ms.
+        // A descendant belongs to the job if it is no older than the job's first process. Start times have a resolution
+        // of 10 ms, so the pid breaks ties.
         find_own_descendants(|stat| {
             (stat.starttime, stat.pid) >= (self.start_time, self.group.as_raw()) && stat.pid != self.watchdog_pid
         })

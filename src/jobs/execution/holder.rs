@@ -185,6 +185,8 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
     let mut job = config.job_processes();
     let (outcome, gpu_locks) = gpu_locks::take_all(&config.gpu_ids);
     let mut holder = ReservationHolder::new(config.clone(), gpu_locks);
+    // A job of another network has locked one of the GPUs, so this one must not start. A replacement holder carries on,
+    // because its job is already running.
     if outcome == LockOutcome::Taken && !config.is_replacement {
         holder.release();
         return outcome.send(io::stdout());
@@ -301,7 +303,8 @@ impl ReservationHolder {
 
         let age_seconds = u32::try_from(self.config.age_seconds()).unwrap_or(u32::MAX);
         let ReservationHolderConfig { ticket, control, leader, daemon, .. } = &mut self.config;
-        // Both the supervisor and the holder end the whole job when they are signalled.
+        // The daemon lists this pid as the one to signal for a cancellation: the supervisor while it runs, and
+        // otherwise this holder. Either ends the whole job.
         let leader_pid = if control.is_supervised && leader.is_running() { leader.pid } else { process::id() };
         let address =
             daemon.clone().or_else(|| DaemonAddress::from_client(&ticket.daemon.find_and_connect().ok()?.0).ok())?;
@@ -339,6 +342,8 @@ impl ReservationHolder {
         }
 
         let now = clock::now();
+        // The GPUs cannot lapse while a command runs. A supervisor can outlive its command, and reports that end
+        // through the job's pipe.
         let is_leader_waiting = self.config.leader.is_running() && self.config.control.kind == JobKind::Command;
         if is_leader_waiting && !(self.config.control.is_supervised && job_pipe::has_command_ended()) {
             self.command_last_alive_at = now;

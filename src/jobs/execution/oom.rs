@@ -101,6 +101,7 @@ impl OomWatch {
         let had_just_risen = self.has_just_risen;
         let finding = self.poll(usage);
 
+        // The way in which the command ended is evidence only if a kill was counted in this poll or the previous one.
         if !had_just_risen && !self.has_just_risen {
             return finding;
         }

@@ -109,7 +109,7 @@ impl JobProcesses {
 
     fn select_job_processes(&self, processes: impl Iterator<Item = Stat>) -> impl Iterator<Item = Stat> {
         let ProcessIdentity { pid, start_time } = self.leader;
-        // Once the session has ended, another can get its id.
+        // The session's id is the leader's pid. Ignore it if another process has that pid by now.
         let is_leader_pid_reused = ProcessIdentity::from_pid(pid).is_some_and(|process| process != self.leader);
         let session = (!is_leader_pid_reused).then_some(pid.cast_signed());
 
@@ -122,6 +122,7 @@ impl JobProcesses {
 
     /// All running processes of the job and of `known_processes`, with their descendants, except peermon's background processes.
     pub fn find_with_descendants(&self, known_processes: &BTreeSet<ProcessIdentity>) -> BTreeSet<ProcessIdentity> {
+        // The holder's standard input is the job's pipe.
         let pipe = Vec::from_iter(fs::read_link("/proc/self/fd/0"));
         let job_pids: BTreeSet<_> = self.list_job_processes().map(|stat| stat.pid).collect();
         let is_root = |stat: &Stat| {

@@ -96,7 +96,8 @@ pub(super) fn start(
         warn(&warning);
     }
 
-    // The holder has left by now, so only the job's processes are adopted.
+    // Adopt the job's orphaned processes. This must follow the start of the holder, which orphans itself to run
+    // independently and would be adopted too.
     nix::sys::prctl::set_child_subreaper(true).map_err(setup_error_mapper("become a subreaper"))?;
     if let Some(settings) = spec.process {
         apply_process_settings(settings).map_err(setup_error_mapper("set the resource limits"))?;
@@ -114,7 +115,7 @@ pub(super) fn start(
         }
     };
 
-    // The job's limit may be too low for the supervisor.
+    // Raise this process's limit on open files again, because the job's may be too low for a supervisor.
     let _ = set_soft_limit(Resource::RLIMIT_NOFILE, u64::MAX);
     let variables = command.get_envs().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned()))).collect();
     Ok(StartedJob { pid: Pid::from_raw(child.id().cast_signed()), variables, streams, recent_job })
@@ -158,7 +159,8 @@ fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
             command.env_remove(name);
         }
     }
-    // A foreground job keeps a keyring or KCM cache, which can outlast our copy and serve its background processes.
+    // Point the job to the supervisor's copy of the Kerberos ticket if it is detached or has a file cache. A foreground
+    // job keeps any other cache, which can outlast the copy and serve its background processes.
     if spec.detachment.is_some() || env::var(CACHE_VAR).is_ok_and(|cache| cache.starts_with("FILE:")) {
         command.envs(kerberos::own_cache().map(|cache| (CACHE_VAR, cache)));
     }

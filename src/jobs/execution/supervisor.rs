@@ -170,6 +170,7 @@ pub(crate) fn supervise() -> io::Result<()> {
     }
     supervisor.descendants.stop_cleanup_watchdog();
 
+    // Idle GPUs end a job without stopping its processes. If they still have its output open, it needs a new reader.
     let is_output_in_use = supervisor.idle_output_limit.is_some() && supervisor.open_output_count > 0;
     match detached_job.zip(supervisor.end.as_ref()) {
         Some((job, end)) => {
@@ -348,6 +349,7 @@ impl Supervisor {
         matches!(&self.spec.detachment, Some(Detachment::Job { record, .. }) if record.has_retries_left())
     }
 
+    /// Whether systemd may be stopping the job's unit: the command died of `TERM`, or all processes were signalled.
     fn may_unit_be_stopping(&mut self) -> bool {
         [Some(JobEnd::Signalled(SIGTERM)), Some(JobEnd::Exited(128 + SIGTERM))].contains(&self.end)
             || self.descendants.were_all_signalled()
@@ -356,6 +358,7 @@ impl Supervisor {
     /// Moves to the next phase if it is due.
     fn advance_phase(&mut self, now: Timestamp) {
         match self.phase {
+            // The first arm that matches wins. Here `self.end` is set once the command itself has exited.
             JobPhase::Failed { .. } if self.open_output_count == 0 && self.has_retries_left() => {
                 self.stop_processes(ProcessScope::All, Signal::SIGTERM);
             }

@@ -95,7 +95,8 @@ impl WrongGpuCheck {
             return None;
         }
 
-        // The list is some seconds old, so it can still have the GPU's previous job.
+        // Ignore the MPS server, and a process that has ended: the list is some seconds old, and can still have the
+        // GPU's previous job.
         let status = Process::new(pid).and_then(|process| read_status(&process)).ok();
         if !is_alive(process.pid) || status.as_ref().is_some_and(|status| status.name == MPS_SERVER_NAME) {
             return None;
