@@ -49,6 +49,7 @@ fn earlier_jobs_of_one_name(store: &JobStore, mut jobs: Vec<&StoredJob>) -> BTre
     let mut batch = Batch::default();
     let mut previous = None;
     for job @ StoredJob { record, .. } in jobs {
+        // A rerun joins its original, in the current batch or an earlier one. Any other job may start a new batch.
         match record.rerun_of() {
             Some(original) if batch.ids.contains(&original) => {
                 batch.ids.insert(record.id);
@@ -106,6 +107,7 @@ impl Batch {
         let seen_at = seen_at.min(rerun_at.unwrap_or(NEVER));
         self.seen_times.insert(seen_at);
 
+        // A success is settled as soon as it is stored, but any other result only once it has been seen.
         let settled_at = match &job.progress {
             JobProgress::Ended(_, end) if end.state == JobState::Done && job.record.store_time().is_some() => {
                 seen_at.min(store.end_stored_at(id, end))

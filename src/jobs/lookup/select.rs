@@ -95,6 +95,7 @@ pub(crate) fn candidates<'a>(store: &JobStore, snapshot: &'a JobSnapshot) -> Vec
     let mut stored: Vec<&StoredJob> = snapshot.stored.iter().collect();
     stored.sort_by_key(|job| batch::submission_order(&job.record));
 
+    // A job that has been rerun is unfinished only while it may still be running itself.
     let is_open = |job: &StoredJob| {
         if rerun_jobs.contains(&job.record.id) {
             snapshot.unfinished_start(job).is_some()
@@ -114,6 +115,7 @@ pub(crate) fn candidates<'a>(store: &JobStore, snapshot: &'a JobSnapshot) -> Vec
     let listed = listed.map(|job| plain(job.id, job.label.as_deref().unwrap_or_default(), true));
     let unusable = snapshot.unusable_records.iter().map(|(id, _)| plain(*id, "", false));
 
+    // A job can be in several sources. The entry from its record comes first and wins.
     let mut seen_ids = BTreeSet::new();
     stored.chain(listed).chain(unusable).filter(|job| seen_ids.insert(job.id)).collect()
 }
@@ -174,6 +176,7 @@ pub(crate) fn select(
         ids.retain(|id| !explicit_ids.contains(id) || session.store.read_rerun(*id).is_none());
     }
 
+    // Warn of the matching failures that the scope leaves out.
     if scope == Scope::LatestBatch {
         matches.retain(|job| !job.has_been_rerun && !selected_ids.contains(&job.id));
         let failed_ids: Vec<_> = failures_among(&matches, &snapshot, filter).iter().map(|job| job.record.id).collect();

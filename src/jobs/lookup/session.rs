@@ -176,6 +176,7 @@ impl<'a> JobSession<'a> {
         may_prompt: bool,
     ) -> Vec<ActionReply> {
         let Self { settings, store, daemon, .. } = self;
+        // A check without prompts may be repeated by a script, so it skips hosts that have recently refused the login.
         let may_be_polled = action == Action::Check && !may_prompt;
         let run_at_location = &|place: &JobLocation, subjects: &[TargetJob], may_prompt: bool| match place {
             JobLocation::Local => Ok(host::perform_job_action(
@@ -201,6 +202,8 @@ impl<'a> JobSession<'a> {
         }
 
         let jobs: Vec<(JobLocation, Vec<TargetJob>)> = jobs.into_iter().collect();
+        // Concurrent logins cannot share the terminal. If prompts are allowed, those that need one are repeated below,
+        // one at a time.
         let may_prompt_immediately = may_prompt && jobs.len() == 1;
         let results = ask_all(&jobs, |(place, subjects)| run_at_location(place, subjects, may_prompt_immediately));
         for ((place, subjects), mut result) in jobs.iter().zip(results) {
@@ -226,9 +229,9 @@ impl<'a> JobSession<'a> {
                     Ok(outcomes) => Ok(outcomes.get(&id).cloned().unwrap_or_else(missing_outcome)),
                     Err(error) => Err(error.clone()),
                 };
+                // Copy a started detached job's end to this host's records, or the next command would ask again.
                 if let (Some(_), Ok(Outcome::Ended(end))) = (owner, &mut outcome) {
                     *end = self.store.apply_cancel_request(id, end.clone());
-                    // Without this copy the next command asks again.
                     ignore_error("record the job's end", self.store.end(id, end));
                 }
                 action_replies.push(ActionReply { id, place: place.clone(), outcome });
@@ -309,6 +312,8 @@ impl JobSnapshot {
             };
             !may_be_clone && self.local_host_view().is_some_and(|own| own.name.as_str() == host)
         };
+        // The job is local if it uses this account, and its owner belongs to this container or to an earlier boot of
+        // this host.
         let is_visible = start.owner.host == local_hostname() && start.owner.is_running().is_some();
         if ssh.is_own_account() && is_visible && (start.owner.is_of_this_boot() || has_rebooted()) {
             JobLocation::Local

@@ -83,6 +83,8 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
         let origin = stored.record.origin.clone();
         let job_end_result = end_results_by_job.remove(&id);
         let is_unconfirmed = matches!(job_end_result, Some(Err(_))) && listed(id).is_none();
+        // The host's answer overrides the record. Without a reported end, a lost job that is listed again counts as
+        // started.
         if let Some(start) = snapshot.unfinished_start(&stored).cloned() {
             stored.progress = match &job_end_result {
                 Some(Ok(Some(end))) => JobProgress::Ended(Some(start), end.clone()),
@@ -115,6 +117,8 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
                 state::infer_unconfirmed_job_state(&host, status, &error)
             }
             (JobProgress::Started(_), _) => (JobState::Running, session.store.note(id)),
+            // A known reason makes a queued job stalled. Otherwise its listing decides. An unlisted job from another
+            // host is judged by that host's status.
             (JobProgress::Waiting, _) => match (stall_reason, listed(id)) {
                 (Some(reason), _) if origin == local_host => (JobState::Stalled, Some(reason)),
                 (Some(reason), _) => (JobState::Stalled, Some(format!("{reason}; {}", state::resume_hint(&origin)))),
@@ -171,6 +175,8 @@ fn check_started_jobs<'a>(
     for job @ StoredJob { record, progress } in &snapshot.stored {
         let Some(start) = snapshot.unfinished_start(job) else { continue };
         let place = snapshot.owner_process_location(record, start);
+        // The listing confirms a job if it names its supervisor. Any listing suffices for a job on several hosts, or
+        // for one that the list still shows as waiting.
         let is_listed_as_running = matches!(progress, JobProgress::Started(_))
             && listed(record.id).is_some_and(|job| {
                 start.hosts.len() > 1 || job.state == JobState::Waiting || snapshot.lists_supervisor(job.id, start)

@@ -117,6 +117,8 @@ impl JobStore {
     pub fn progress(&self, id: JobId) -> Result<JobProgress, RecordError> {
         let start_path = self.dir(id).join(START_FILE);
         let end_path = self.dir(id).join(END_FILE);
+        // A cancellation on a full disk makes `start.json` a second name for `job.json`, which does not parse as a
+        // start.
         let start = read_file(&start_path).or_else(|error| {
             self.read_cancelled_in_place(id).map(|(_, end)| Some(StartOrEndRecord::Ended(end))).ok_or(error)
         });
@@ -244,7 +246,8 @@ impl JobStore {
         }
     }
 
-    /// Removes the record if the job ended 30 days ago, and returns whether it did. A log is never removed.
+    /// Removes the record if the job ended 30 days ago, and returns whether it did. A record that contains the job's
+    /// log stays, because a log is never removed.
     pub fn remove_if_expired(&self, StoredJob { record, progress }: &StoredJob) -> bool {
         matches!(progress, JobProgress::Ended(_, end) if self.has_ended_for(record.id, end, RETENTION_SECONDS))
             && !record.log.starts_with(self.dir(record.id))
