@@ -92,7 +92,8 @@ pub(super) fn find_executable(spec: &JobSpec, program: &OsStr) -> Result<Option<
     let mut end = JobEnd::NotFound;
     let mut fault = None;
     for path in directories.iter().map(|directory| Path::new(&spec.directory).join(directory).join(program)) {
-        // First, because the user may just have created the file or changed its mode on another host.
+        // Refresh NFS's cache before `access`, because the user may just have created the file or changed its mode on
+        // another host.
         let exists = nfs::metadata(&path).is_ok();
         match access(&path, AccessFlags::X_OK) {
             Ok(()) if !path.is_dir() => return Ok(Some(path)),

@@ -139,6 +139,7 @@ fn find_programs(spec: &JobSpec, words: &[&OsStr]) -> Vec<ProgramFile> {
     let mut follows_wrapper = false;
     for word in words.iter().copied().filter(|word| !is_assignment(word) && !is_named_in(SHELL_KEYWORDS, word)) {
         let file = ProgramFile::find(spec, Reference::Program(word.to_owned()));
+        // After a wrapper, a word that names no program is its argument, like the `10` in `timeout 10 python`.
         let is_wrapper_argument = follows_wrapper && file.is_none();
         files.extend(file);
 

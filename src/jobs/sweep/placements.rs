@@ -105,6 +105,8 @@ impl Placements {
             let recorded = self.store.as_ref().and_then(|store| store.progress(placement.job).ok());
             // A job this young is no evidence yet, so the daemon need not be asked.
             let is_young = wall_clock().since(placement.at) < QUICK_FAILURE_TIME_MAX;
+            // A known result decides. A job that has stopped without one has failed, unless it is detached: its result
+            // may be in another home directory.
             match (lines[&placement.job].stage, recorded) {
                 (Stage::Succeeded, _) => Progress::Worked(placement.at),
                 (_, Some(JobProgress::Ended(_, end))) => progress_of_ended_job(placement, &end),

@@ -215,6 +215,7 @@ impl<'a> Pool<'a> {
     }
 
     fn handle_worker_end(&mut self, worker_number: u64, outcome: JobOutcome, stderr_lines: &[String]) {
+        // A worker that has run for a minute shows that the command works, which resets the failed waves.
         if self.workers.values().any(Worker::is_stable) {
             self.waves.record_command_success();
         }
@@ -238,6 +239,7 @@ impl<'a> Pool<'a> {
             (JobOutcome::Disconnected, _) if worker.joined_at.is_some() => {
                 self.handle_lost_worker(&worker, LossReason::Disconnected)
             }
+            // The host declined the worker, or it was being withdrawn. Neither is a failure.
             (JobOutcome::Ended(JobEnd::Declined(reason)), None) | (_, Some(reason)) => {
                 if matches!(reason, WorkerStopReason::Console | WorkerStopReason::Drained) {
                     self.start_policy.take_step(now, host, NextStep::CheckOtherHosts(HOST_DELAY_AFTER_WITHDRAWAL));
@@ -268,6 +270,8 @@ impl<'a> Pool<'a> {
         }
 
         self.start_policy.record_worker_failure(now, host, Duration::ZERO);
+        // `step` is `None` unless the worker is known not to have started. `Exclude` and `Fail` count as refused
+        // logins.
         match step {
             Some(NextStep::Retry | NextStep::Wait | NextStep::Avoid(..)) => {}
             Some(NextStep::Exclude | NextStep::Fail) => {
@@ -320,6 +324,7 @@ impl<'a> Pool<'a> {
     fn set_worker_count(&mut self, count: usize) {
         self.config.worker_count = count;
         let mut active_workers = self.active_workers();
+        // Keep the oldest running workers, and withdraw those that are still starting first.
         active_workers.sort_by_key(|worker_number| self.workers[worker_number].joined_at.is_none());
         for worker_number in active_workers.into_iter().skip(count) {
             let worker = &self.workers[&worker_number];

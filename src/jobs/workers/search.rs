@@ -119,6 +119,7 @@ impl WorkerDemand {
         ranking
             .eligible
             .retain(|ranked| self.waves.may_start(now) && !self.start_policy.is_excluded(now, ranked.host.id));
+        // The last sort takes precedence: hosts that have not refused come first, ordered by their failed workers.
         ranking.eligible.sort_by_key(|ranked| self.start_policy.worker_failure_count(now, ranked.host.id));
         ranking.eligible.sort_by_key(|ranked| login_refusals.asked_at(ranked.host.id));
         if ranking.eligible.is_empty() {
