@@ -113,6 +113,8 @@ impl Launcher<'_> {
         let console = self.console;
         let mut routes: Vec<Option<Route>> = vec![None; candidates.len()];
         let mut pooled = BTreeMap::new();
+        // Prepares a candidate when the probe reaches it. An `Err` in `probe_addresses` is the reason for not probing
+        // it.
         let target = |index: usize| {
             if self.is_direct(candidates[index].id) {
                 return probe::ProbeTarget::SkipProbe;
@@ -173,6 +175,8 @@ impl Launcher<'_> {
             options.ok()
         });
 
+        // The name did not resolve just now, but ssh can still use it: with the probe's connection, it looks nothing
+        // up.
         if options.is_some() && route.name_status == NameStatus::Remembered {
             route.keep_name();
         }

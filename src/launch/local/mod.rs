@@ -156,7 +156,8 @@ impl LocalHost {
             return Some(OTHER_ACCOUNT_REASON);
         }
 
-        // A single -t or -T only chooses between this terminal and none, but -tt creates one.
+        // Any ssh option asks for ssh, except `-l` (checked above), `-T` and a single `-t`. The last two only choose
+        // between this terminal and none, whereas `-tt` creates one.
         let terminal = login.options.terminal.saturating_sub(1);
         let other_options = SshOptions { login: None, terminal, no_terminal: false, ..login.options.clone() };
         if self.work == Work::JobWithForwardedPorts || !passthrough_args(&other_options).is_empty() {

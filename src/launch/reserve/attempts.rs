@@ -193,7 +193,7 @@ impl Attempt<'_, '_> {
             };
             match self.probe(&[host]) {
                 Ok(connection) => {
-                    // The login may still fail.
+                    // Return any other grants, but stay in those hosts' queues, because the login may still fail.
                     self.requester.release_keeping_queue_position(self.round.client, |id| id != host.id);
                     return Ok(Connection { grant: Some(grant), ..connection });
                 }
@@ -204,6 +204,7 @@ impl Attempt<'_, '_> {
             }
         }
 
+        // Report a failed probe only if no other host may still grant the request.
         let failure = match last_failure {
             Some(failure) if !self.requester.may_get_grant_later() => Some(failure),
             _ => None,

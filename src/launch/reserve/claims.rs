@@ -218,6 +218,8 @@ impl ReservationRequester {
             self.send_claim(client, host, claim);
         }
 
+        // Also withdraw the claims at hosts that this round did not reach, unless they are setting resources aside for
+        // it.
         let set_aside_host_ids: Vec<NodeId> = self.waiter.set_aside_hosts().collect();
         let was_skipped =
             |host| remaining.iter().any(|ranked| ranked.host.id == host) && !set_aside_host_ids.contains(&host);
@@ -243,7 +245,8 @@ impl ReservationRequester {
     ) -> Option<(ClaimAnswer, Option<AnswerDetails>)> {
         let has_details = self.hosts_sent_claim_details.contains(&host);
         if let Some(error) = &self.connection_error {
-            // The first release has no reservations at all.
+            // Nothing more is sent after an error in this round. A daemon of the first release has no reservations at
+            // all, so its rejection counts as `Open`: the work may start unreserved.
             return (error.is_unsupported_request() && !self.has_local_queue).then_some((ClaimAnswer::Open, None));
         }
 

@@ -65,7 +65,8 @@ impl ReservationRequester {
 
         let mut down_hosts_note = String::new();
         if will_wait {
-            // A host without readings may have the limit that rules out a running one.
+            // Count the hosts that have been down for too long to be in the table. One without readings is undecided if
+            // the request depends on them, or if a limit already rules out a host in the table and may apply to it too.
             let needs_readings = self.needs_readings(query) || capable_host_count < matching_hosts.len();
             let known_hosts = query.known_hosts(table).hosts;
             let expired_hosts = known_hosts[table.hosts.len()..].iter();
@@ -86,6 +87,7 @@ impl ReservationRequester {
             }
         }
 
+        // Enough hosts match, so it is their limits that forbid the request.
         if matching_hosts.len() >= self.host_count
             && let Some(limits) = self.describe_exceeded_limits(table, matching_hosts.into_iter())
         {

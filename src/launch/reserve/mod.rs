@@ -419,6 +419,8 @@ impl ReservationRequester {
         mut failure: Failure,
         console: &Console,
     ) -> Result<(), Failure> {
+        // A lack of hosts is retried until the wait limit, and at most briefly by a request that may not wait.
+        // Unreachable hosts are retried only by one that may wait. Any other failure is final.
         let lacks_hosts = !*are_hosts_unreachable && matches!(failure.exit, Exit::NoEligibleHost | Exit::Partial);
         let is_retryable = lacks_hosts || *are_hosts_unreachable && self.wait_limit != WaitLimit::None;
         self.has_seen_host_shortage |= lacks_hosts;
@@ -482,7 +484,8 @@ impl ReservationRequester {
         for host in hosts.into_iter().filter(|host| shortlist.contains(&host.id)) {
             // A claim that accepts no GPU or job slot only takes a place in the queue.
             let claim = self.build_claim(host, 0);
-            // The first call may only collect the previous round's answer.
+            // If the first call returns an answer, that may belong to the previous round's claim, so send this one
+            // again.
             if self.send_claim(client, host.id, claim).is_some() {
                 self.send_claim(client, host.id, claim);
             }
