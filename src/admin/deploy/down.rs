@@ -48,6 +48,8 @@ pub(crate) fn run(
     }
 
     let has_failed = |host: &SshHost| failed_hosts.iter().any(|(other, _)| *other == host);
+    // Named hosts leave the network once they have stopped. If none is named, the list stays for the next `net up`,
+    // unless it is purged below.
     if !selected_hosts.is_empty() {
         network.hosts.retain(|host| !hosts.contains(host) || has_failed(host));
         data_dir.save_network(&network)?;

@@ -100,7 +100,8 @@ fn last_line(output: &str) -> String {
 impl HostError {
     /// Classifies the output of a session in which sh never started.
     pub fn from_unexpected_output(output: String) -> Self {
-        // If zsh replaced sh, its "zsh: command not found" refers to the script's first line.
+        // Output that quotes the script's first line comes from another shell that tried to run the script. It does not
+        // mean that sh is missing, although "zsh: command not found" matches one of the messages.
         let lacks_sh =
             !output.contains(SCRIPT_FIRST_LINE) && MISSING_SH_MESSAGES.iter().any(|message| output.contains(message));
         if lacks_sh || output.contains(NOLOGIN_MESSAGE) {

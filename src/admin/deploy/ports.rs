@@ -88,7 +88,8 @@ impl Ports {
         [self.gossip.get(), self.gossip.next_port()].contains(&self.client.get())
     }
 
-    /// Why the daemon running on a host could not move to these ports.
+    /// Why the daemon running on a host could not move to these ports. The ports that it holds count as free, and a
+    /// host without a daemon has no conflict.
     pub(crate) fn find_port_conflict(&self, profile: &HostProfile) -> Option<String> {
         let current_ports = profile.daemon.as_ref()?.ports;
         let current_udp_ports = [current_ports.gossip.get(), current_ports.gossip.next_port()];

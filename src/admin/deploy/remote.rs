@@ -220,6 +220,8 @@ impl SshTransport {
             return Ok(reply);
         }
 
+        // The script did not finish. Either ssh failed, the script's start was lost (`cut`), the script broke off
+        // (`sh`), or sh never ran.
         let error_text = messages.read();
         Err(match status.code() {
             Some(EXIT_SSH_FAILED) => HostError::Ssh(error_text),

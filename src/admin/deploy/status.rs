@@ -36,7 +36,13 @@ fn describe_peers(count: u32, is_isolated: bool) -> String {
     }
 }
 
-/// Prints the status table. Fails unless all hosts are up and connected.
+/// Prints the status table. A host is *isolated* if its daemon answers but sees no peers, *down* if its daemon does not
+/// answer, and *unknown* if the request to it failed. The first matching rule gives the exit code:
+///
+/// - All are up: `Success`.
+/// - All are up or isolated: `Partial`.
+/// - None is down, so some are unknown: `Network` if ssh reached no host, otherwise `Partial`.
+/// - Some are down: `NoDaemon` if no daemon answered, otherwise `Partial`.
 pub(crate) fn run(ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> {
     let network = load_existing_network(&DataDir::for_current_user()?)?;
     let transport = ssh.transport(&network);
@@ -70,6 +76,7 @@ pub(crate) fn run(ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> 
     }
 
     let restart_hint = "peermon net up restarts them; check peermon net logs HOST for the cause";
+    // If a daemon is down, the advice to restart it takes precedence. The table shows the unknown hosts' errors anyway.
     if down == 0
         && let Some(failure) = summarise_failures(
             &failed_hosts_with_errors(&outcomes),

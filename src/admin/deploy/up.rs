@@ -240,7 +240,7 @@ fn bring_up_network(
         console.print_failure(failure);
     }
 
-    // Some daemons may have exited since they started.
+    // A member that failed during the wait for convergence does not count as up.
     let up_count = members.len() - (failed.len() - earlier_failure_count);
     if up_count > 0
         && let Some(ports) = network.ports

@@ -47,6 +47,7 @@ pub(crate) fn check_address(input: &DoctorInput, config_files: &ConfigFiles) -> 
     if let Ok(running_daemon) = &input.running_daemon
         && let Some(reason) = &running_daemon.status.waits_for
     {
+        // The daemon has no address yet. That is harmless if the machine has no network and no seed names another host.
         let mut seeds = running_daemon.checkup.iter().flat_map(|checkup| &checkup.seeds);
         if addresses::has_only_loopback() && seeds.all(|seed| seed.state == SeedState::Own) {
             return DoctorCheck::Address
@@ -76,6 +77,8 @@ pub(crate) fn check_address(input: &DoctorInput, config_files: &ConfigFiles) -> 
         return DoctorCheck::Address.ok(format!("{address}; this machine has no network"));
     }
 
+    // Find the loopback address that the daemon is or would be bound to. It distinguishes a configured loopback address
+    // from one that the daemon fell back on.
     let bound_address = match (&input.running_daemon, &input.settings) {
         (Ok(running_daemon), _) => running_daemon.checkup.as_ref().and_then(|checkup| checkup.bound),
         (Err(_), Ok(settings)) => settings.advertise.filter(IpAddr::is_loopback),

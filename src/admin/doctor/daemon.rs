@@ -48,6 +48,7 @@ pub(crate) fn check_daemon(input: &DoctorInput) -> Finding {
             deployment::client_port(&input.environment).filter(|deployed_port| deployed_port != port)
     {
         let selection_hint = deployment::port_selection_hint(deployed_port);
+        // If the user seems to mean the deployed daemon, the hint to select its port replaces the fix.
         finding.fix = Some(match finding.fix {
             Some(fix) if input.deployment.is_none() => format!("{fix} (or, {selection_hint})"),
             Some(_) | None => selection_hint,
@@ -144,7 +145,8 @@ fn check_running_daemon(input: &DoctorInput, running_daemon: &RunningDaemon) -> 
         );
     }
 
-    // The location of another user's private state is unknown.
+    // Check the directory in which the daemon saves its state. Its location is unknown for another user's private
+    // daemon.
     let is_state_dir_known = input.daemon_scope == DaemonScope::System || input.uid == privileges::current_uid();
     if running_daemon.is_trusted
         && checkup.is_some()

@@ -60,7 +60,8 @@ pub(crate) enum KeyStatus {
     Unreadable,
 }
 
-/// Reads the files with a timeout.
+/// Reads the files with a timeout, unless the daemon already reports that one of them blocks. If reading blocks, only
+/// `blocked_read_description` is meaningful, and the other fields are placeholders.
 pub(crate) fn read(input: &DoctorInput) -> ConfigFiles {
     let FilePaths { settings, seed_file, valid_ips, key } = &input.files;
     let paths = [settings, seed_file.path(), valid_ips.path(), key.path()];
@@ -168,6 +169,7 @@ fn read_if_regular_file<T: Default>(
     let is_per_process_path = PER_PROCESS_PATHS.iter().any(|dir| path.starts_with(dir));
     let result = if is_per_process_path { None } else { Some(read(allowed_file_types)) };
 
+    // Return the contents or the error, unless the path was not read or was rejected for not being a regular file.
     match result {
         Some(result)
             if !result.as_ref().err().and_then(underlying_io_error).is_some_and(NotRegularFile::is_cause_of) =>
@@ -403,6 +405,7 @@ pub(crate) fn check_key(input: &DoctorInput, config_files: &ConfigFiles) -> Find
         format!("{}; then {reload}", missing_key_hint(input.files.key.path(), trusted))
     };
 
+    // A running daemon's own report decides whether the network is protected. Without a daemon, the key file decides.
     match (&input.running_daemon, &config_files.key) {
         (Ok(running_daemon), _) if running_daemon.status.keyed && running_daemon.status.lacking_first_key > 0 => {
             DoctorCheck::Key.warn(

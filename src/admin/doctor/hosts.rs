@@ -18,6 +18,8 @@ const RESTART_GRACE_SECONDS: u64 = 10;
 
 pub(crate) fn check_duplicate_hosts(input: &DoctorInput) -> Finding {
     let Ok(running_daemon) = &input.running_daemon else { return DoctorCheck::Duplicates.skip(NO_DAEMON_MESSAGE) };
+    // `twin` means that the daemon has detected a duplicate of this host itself, which takes precedence over the
+    // indirect sign from a peer.
     match find_peer_with_session_mismatch(running_daemon) {
         Some(peer) if !running_daemon.status.twin => DoctorCheck::Duplicates.fail(
             format!(

@@ -188,6 +188,8 @@ impl DoctorInput {
                     && targets_deployed_daemon(&selected_daemon, &environment)
             }
         });
+        // A deployed or shared daemon is always private. Otherwise the scope comes from a trusted daemon's checkup,
+        // else from the location of its socket, and if no daemon answers, from what is requested or installed.
         let daemon_scope = match (checkup, &running_daemon) {
             _ if deployment.is_some() || selected_daemon.shared_network_owner().is_some() => DaemonScope::User,
             (Some(checkup), _) if checkup.private => DaemonScope::User,

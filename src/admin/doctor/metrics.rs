@@ -324,7 +324,7 @@ fn check_metrics_plausible(
         );
     }
 
-    // Such a host is still eligible.
+    // Unknown available memory is only a warning, because the host still receives work.
     if available.is_none() {
         return DoctorCheck::Metrics.warn(
             format!("{summary}: {proc_dir}/meminfo does not report available memory, so the host ranks last by memory"),
@@ -384,6 +384,7 @@ fn find_metric_mismatch(
 
     let advertised = host_view.load1_hundredths?;
     let measured = sample.load.load1_hundredths?;
+    // The load may have risen by any amount since the report, so only a fall that is too fast is a mismatch.
     let min_load = min_load_after_decay(advertised, host_view.age_hundredths);
     if f64::from(measured) < min_load {
         let advertised = units::format_hundredths(advertised.into());

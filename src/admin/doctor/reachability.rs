@@ -55,7 +55,9 @@ fn evaluate_reachability(
         [Reachability::Reaches, Reachability::OnlyAnswers, Reachability::Silent]
             .map(|reach| peers_with_reachability(reach).count());
 
+    // Each probed peer is counted once: its own traffic arrives here, only its replies do, or nothing does.
     match (reachable_count, responding_count, silent_peers) {
+        // There was no peer to probe. Judge by the seeds, and by whether any peer was ever heard.
         (0, 0, 0) => match status.last_heard_hundredths {
             None if is_behind_stateful_firewall(checkup, status) && has_left_seeds_on_loopback(checkup, status) => {
                 DoctorCheck::Reachability.fail(
@@ -76,6 +78,7 @@ fn evaluate_reachability(
             ),
             Some(_) | None => DoctorCheck::Reachability.skip("no peers are known, so reachability cannot be tested"),
         },
+        // All probed peers are silent. That is no sign of a firewall if they are seeds on which no daemon runs.
         (0, 0, _) if checkup.peers.iter().all(|peer| is_seed_with_closed_port(peer, &checkup.seeds)) => {
             DoctorCheck::Reachability
                 .skip(format!("no daemon is running on {} (see seeds)", names(Reachability::Silent)))
@@ -84,6 +87,7 @@ fn evaluate_reachability(
             format!("no reply from {}: a firewall or a missing route blocks traffic", names(Reachability::Silent)),
             open_ports_command(port),
         ),
+        // Some reply, but none reaches this host by itself.
         (0, _, _) => {
             let (reply_verb, initiator_clause) =
                 if responding_count == 1 { ("replies", "it initiates") } else { ("reply", "they initiate") };
@@ -96,6 +100,7 @@ fn evaluate_reachability(
                 open_ports_command(port),
             )
         }
+        // Every peer that replies also reaches this host.
         (_, 0, _) => {
             let silent_peers = match silent_peers {
                 0 => String::new(),
@@ -107,6 +112,7 @@ fn evaluate_reachability(
                 peers.len()
             ))
         }
+        // Some reach this host, and others only reply.
         (..) => DoctorCheck::Reachability.warn(
             format!(
                 "{} can reach UDP port {port}, but traffic from {} is dropped",
@@ -234,6 +240,8 @@ fn evaluate_seeds(
     };
     let Some(first) = failing_seeds.first() else { return DoctorCheck::Seeds.ok(summary) };
 
+    // If this host had peers and all of them shut down cleanly, seeds that do not answer are expected. A name that does
+    // not resolve is still a problem.
     let hosts = status.hosts;
     let is_alone = hosts.fresh + hosts.late + hosts.suspect + hosts.dead == 1;
     let have_peers_left = is_alone && status.last_heard_hundredths.is_some() && !status.isolated;
@@ -243,6 +251,8 @@ fn evaluate_seeds(
 
     let are_all_seeds_silent =
         responding_count == 0 && failing_seeds.iter().all(|seed| seed.state == SeedState::Silent);
+    // Peers reach the first gossip port, yet no seed's reply arrives. Unless the seeds are known to be down, suspect
+    // the second port, which receives those replies, or a different key.
     if are_all_seeds_silent && checkup.peers.iter().any(|peer| peer.reach == Reachability::Reaches) {
         if context.are_silent_seeds_down {
             return warn_about_down_seeds(&summary, first, status, context);

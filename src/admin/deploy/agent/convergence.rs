@@ -56,6 +56,7 @@ fn poll_until_no_member_missing<E: Display>(
         let result = fetch_missing_members()?;
         let is_timed_out = start.elapsed() >= timeout;
         match (result, last_missing_members) {
+            // Judge by this query or, if it failed, by the last one that succeeded.
             (Ok(missing), _) | (Err(_), Some(missing)) if is_timed_out || missing.is_empty() => return Ok(missing),
             (Err(error), None) if is_timed_out => return Err(AgentError::new("daemon", error)),
             (result, previous) => last_missing_members = result.ok().or(previous),

@@ -73,6 +73,7 @@ impl HostDirs {
     pub fn running_daemon(&self, client_port: Option<Port>) -> Option<DaemonRecord> {
         match self.stored_record() {
             Some(record) => Some(record).filter(DaemonRecord::is_alive),
+            // The file exists, but cannot be read or parsed.
             None if self.daemon_record_file().is_some() => None,
             None => self.recover_daemon_record(client_port?),
         }

@@ -177,7 +177,8 @@ fn evict_client_if_full(clients: &mut Vec<ConnectedClient<'_>>) {
     }
 }
 
-/// The oldest connection of the source that has the most.
+/// The oldest connection of the source that has the most. `networks` is oldest first, and is reversed because
+/// `max_by_key` returns the last of equal items.
 fn eviction_candidate(networks: &[IpAddr]) -> usize {
     let count_same_network = |index: usize| networks.iter().filter(|network| **network == networks[index]).count();
     (0..networks.len()).rev().max_by_key(|index| count_same_network(*index)).unwrap_or(0)
