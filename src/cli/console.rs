@@ -130,6 +130,7 @@ fn write_diagnostic(priority: JournalPriority, message: &str, hint: Option<&str>
         .filter(|hint| !hint.is_empty())
         .map_or(String::new(), |hint| format!("{priority}hint: {}\n", escape_to_one_line(hint)));
     let lines: Vec<String> = message.split(CONTINUATION_LINE_PREFIX).map(escape_to_one_line).collect();
+    // The journal needs the priority on every line, so insert it between the prefix's newline and its indentation.
     let text = lines.join(&format!("{}{priority}{}", &CONTINUATION_LINE_PREFIX[..1], &CONTINUATION_LINE_PREFIX[1..]));
 
     write_stderr(&format!("{priority}{text}\n{hint}"));

@@ -50,6 +50,7 @@ pub(crate) fn fetch_expired_hosts(settings: &LoadedSettings, daemon: &DaemonSele
 /// A row for each host that the history records as down. A host that was sampled within the last day is dated by its
 /// last event, and keeps its last readings if the daemon has them. An older one has only a name, a state and an age.
 pub(crate) fn request_expired_hosts(client: &mut Client) -> Result<Vec<HostView>, ClientError> {
+    // `Then(0)` asks for the present state of every host in the history.
     let mut history = client.history(&HistoryQuery::Then(0))?;
     history.hosts.retain(|host| matches!(&*host.state, "dead" | "left" | "suspected"));
     if history.hosts.is_empty() {
@@ -69,6 +70,7 @@ pub(crate) fn request_expired_hosts(client: &mut Client) -> Result<Vec<HostView>
         }
 
         let last_event = events.iter().rfind(|event| event.name == host.name);
+        // A host without an event is taken to have been down for as long as events are known, which is at most a day.
         let recorded_seconds = history.since_seconds.min(HistoryPeriod::DAY_SECONDS);
         let age_seconds = last_event.map_or(recorded_seconds, |event| event.ago_seconds);
         hosts.push(with_last_readings(row_without_readings(host, age_seconds, last_event), &last_rows));
@@ -76,6 +78,8 @@ pub(crate) fn request_expired_hosts(client: &mut Client) -> Result<Vec<HostView>
     Ok(hosts)
 }
 
+/// A row made from the history alone. Its only label is `seat`, the host's place in a room, which the history stores as
+/// the reason of the event with which the host went down.
 fn row_without_readings(host: &HostHistory, age_seconds: u64, last_event: Option<&LabEvent>) -> HostView {
     HostView {
         // History replies have no ids, but a selection needs one that is stable.

@@ -51,7 +51,7 @@ impl LocalConsumers {
 
         let daemon_sees_all = Consumers::from_host(host).is_some_and(|published| !published.are_processes_hidden);
         if consumers.are_processes_hidden && daemon_sees_all {
-            // Encoding makes the names printable.
+            // Pass the list through a copy of the host, because encoding it there makes the names printable.
             let mut own_view = host.clone();
             consumers.add_to_host(&mut own_view);
             return Ok(Consumers::from_host(&own_view).filter(|own| !own.list.is_empty()));

@@ -46,6 +46,7 @@ pub(crate) fn old_version_hosts_warning(hosts: &[HostView], environment: &Enviro
     }
 
     let last_warning_file = environment.state_folder.as_ref()?.join("peermon/told-silent");
+    // The file's existence records the warning. `is_warning_due` is needed here only for its check of the owner.
     if last_warning_file.exists() || !is_warning_due(&last_warning_file, clock::wall_seconds()) {
         return None;
     }

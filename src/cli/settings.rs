@@ -124,7 +124,8 @@ fn with_file_server_notice<T>(environment: &Environment, console: &Console, read
         }
     });
 
-    // If the settings came from a cache, a later access would block instead.
+    // Contact the file server while the timer runs. The settings might come from a cache, and a later access would then
+    // block without a notice.
     nfs::revalidate_parent(directory);
     let result = read(environment);
 
@@ -283,6 +284,9 @@ fn no_daemon_hint(daemon: &DaemonSelector) -> String {
     }
 
     let environment = Environment::of_process();
+    // `deployed_port` is the client port of the user's `peermon net up` network. If the command used another port,
+    // suggest that network, unless a demo is running. Also mention an installed daemon that belongs at the default
+    // port.
     match (daemon, deployment::client_port(&environment)) {
         (DaemonSelector::OfPort(port), Some(deployed_port)) if *port == deployed_port => {
             DEPLOYED_DAEMON_HINT.to_owned()

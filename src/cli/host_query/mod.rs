@@ -74,8 +74,10 @@ impl HostQuery {
         Self::from_args(&ChooseArgs::default(), client, console)
     }
 
-    /// A request for a login. A host with slightly more load than the best stays tied, and its extra tasks count as
-    /// users.
+    /// A request for a login. The `balanced` policy orders the hosts that are *tied* for the lowest cost mainly by
+    /// their users per CPU. For a login, a host that misses this tie only by a few running tasks (*stray load*) joins
+    /// it, and each such task counts as one more user. The user starts to compute only later, so a little present load
+    /// matters less.
     pub fn for_login(flags: &ChooseArgs, client: &ClientArgs, console: &Console) -> Result<Self, Failure> {
         let mut query = Self::from_args(flags, client, console)?;
         query.criteria.counts_stray_load = true;
@@ -166,7 +168,8 @@ impl HostQuery {
     pub fn fetch_host_table(&self) -> Result<HostTableReply, Failure> {
         let DaemonAnswer { client, reply: table, warnings } = self.settings.request(&self.daemon, Client::hosts)?;
         if check_filter_names(&self.criteria.filters, &table).is_err() {
-            // All hosts that have the label may be down.
+            // A filter names an unknown field or label. Before failing, include the hosts that have been down for too
+            // long to be in the table, because only they may have that label.
             check_filter_names(&self.criteria.filters, &self.known_hosts(&table))?;
         }
         Ok(HostTableReply { client, table, warnings })

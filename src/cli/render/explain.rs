@@ -116,7 +116,8 @@ pub(super) fn format_cost_terms(ranked: &RankedHost<'_>, policy: &Policy) -> Str
     }
 }
 
-/// What ranks a host behind others with which it is tied.
+/// What ranks a host behind others of about the same cost: its users, its *stray tasks* (load beyond the best host's,
+/// which counts as users for a login), and the number of steps by which its clock is slower than the fastest.
 fn format_tie_breaks(ranked: &RankedHost<'_>) -> String {
     let mut text = String::new();
     let users = UserPresence::people(ranked.host).unwrap_or(0);

@@ -111,7 +111,7 @@ impl<'a> CommonDomain<'a> {
     }
 }
 
-/// One folded name for each width.
+/// Folds names that have the same `prefix`, into one part for each width of zero padding: `n[1-2]` and `n[01-02]`.
 fn compress_names_with_prefix(prefix: &str, names: &[NumberedName<'_>]) -> Vec<String> {
     let widths: BTreeSet<usize> = names.iter().filter_map(NumberedName::zero_padded_width).collect();
     let mut numbers_by_width: BTreeMap<usize, BTreeSet<u64>> = BTreeMap::new();
@@ -124,6 +124,8 @@ fn compress_names_with_prefix(prefix: &str, names: &[NumberedName<'_>]) -> Vec<S
 
     let folded_parts = numbers_by_width.into_iter().map(|(width, numbers)| {
         let ranges = format_ranges(&numbers, width);
+        // A prefix ends in a digit only if the number exceeds `NUMBER_SUFFIX_DIGITS_MAX`, and Slurm then needs
+        // brackets.
         let can_omit_brackets = !prefix.ends_with(is_digit);
         if numbers.len() == 1 && can_omit_brackets {
             format!("{prefix}{ranges}")

@@ -88,6 +88,7 @@ fn unavailable_reason(host: &HostView) -> Option<&'static str> {
 
 impl GpuRow {
     fn new(host: &HostView, fault: Option<DriverFault>, gpu: Gpu) -> Self {
+        // A driver fault marks every GPU as failed. A free GPU is unavailable if its host accepts no work.
         let (state, note) = match (fault, gpu.state(), unavailable_reason(host)) {
             (Some(DriverFault::Stuck), ..) => (GpuState::Failed, Some("driver not responding")),
             (Some(DriverFault::NeedsReboot), ..) => (GpuState::Failed, Some("driver upgraded; reboot needed")),
@@ -95,6 +96,7 @@ impl GpuRow {
             (None, GpuState::Free, Some(reason)) => (GpuState::Unavailable, Some(reason)),
             (None, state, reason) => (state, reason.or(gpu.asleep.then_some("asleep"))),
         };
+        // The reported duration belongs to the GPU's own state, so it is unknown if that state was overridden.
         let state_seconds = if state == gpu.state() { gpu.state_seconds } else { None };
         let memory_used_bytes = gpu.memory_used_bytes();
 

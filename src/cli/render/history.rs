@@ -32,7 +32,8 @@ const METRICS: [&str; 6] =
 /// The CSV columns that precede `time`. All other metrics follow it, so that no released column moves.
 const LEADING_CSV_METRICS: [&str; 4] = ["load_percent", "memory_used_percent", "gpus_busy_percent", "users"];
 
-/// The series to display. Running tasks appear only if the load average was not always recorded.
+/// The series to display. `load_percent`, the running tasks per core, appears only if it has more values than the load
+/// average, which older versions did not record.
 fn displayed_series(span: &HistorySpan) -> Vec<&MetricSeries> {
     let find = |metric: &str| span.figures.iter().find(|series| series.figure == metric);
     let count = |metric: &str| find(metric).map(|series| series.mean.iter().flatten().count());
@@ -45,7 +46,8 @@ fn rounded_mean(values: &[u64]) -> Option<u64> {
     (values.iter().sum::<u64>() + count / 2).checked_div(count)
 }
 
-/// The reason of an event. A seat label is not a reason, so it appears only in JSON.
+/// The reason of an event. When a host goes down, the history stores its `seat=` label in that field. The label is no
+/// reason, so it appears only in JSON.
 #[must_use]
 pub fn displayed_reason(event: &LabEvent) -> &str {
     if event.what != "drained" && event.reason.starts_with("seat=") { "" } else { &event.reason }

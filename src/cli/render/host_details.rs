@@ -188,7 +188,7 @@ fn row_position(field: &Field) -> usize {
 fn value_cell(host: &HostView, field: &Field, format_date: fn(u64) -> String) -> Option<Cell> {
     match field.value(host) {
         Value::Unknown | Value::Flag(false) => None,
-        // The uptime is extrapolated.
+        // The uptime is extrapolated from the last report, so it would be wrong for a host that is down.
         Value::Number(_) if field.name == "uptime_seconds" && !host.state.is_available() => None,
         Value::Number(unix_seconds) if field.name == DRAINED_UNTIL_FIELD => Some(format_date(unix_seconds).into()),
         Value::Number(_) if field.name.ends_with("_percent") => Some(format!("{}%", cell(field, host).text).into()),

@@ -266,6 +266,7 @@ pub fn format_for_terminal(rows: &[JobRow<'_>], show_user: bool, may_fold: bool,
         let count = if has_been_rerun { &mut rerun_count } else { counts.entry(state).or_default() };
         *count += 1;
 
+        // `count` is this row's position among the rows of its state. Jobs that were rerun are counted apart.
         let is_first_to_wait =
             matches!(state, JobState::Waiting | JobState::Stalled) && *count <= FOLDED_ROWS_PER_STATE;
         let needs_attention = state == JobState::Running || row.is_open_failure() || is_first_to_wait;

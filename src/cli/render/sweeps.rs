@@ -41,12 +41,14 @@ fn differing_words(commands: &[String]) -> Vec<String> {
 
     let mut parts = Vec::new();
     for words in &commands {
+        // The extra words of a longer command lie between the leading and trailing ones, and count as different.
         let mut is_shared = leading.clone();
         is_shared.resize(words.len() - trailing.len(), false);
         is_shared.extend(&trailing);
 
         let differs = |index: usize| is_shared.get(index) == Some(&false);
         let is_option = |index: usize| words[index].starts_with('-') && !words[index].contains('=');
+        // Keep a shared option if the next word differs and is not a long option itself, as `--lr` in `--lr 0.1`.
         let kept = (0..words.len()).filter(|&index| {
             differs(index) || is_option(index) && differs(index + 1) && !words[index + 1].starts_with("--")
         });

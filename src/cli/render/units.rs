@@ -16,6 +16,7 @@ pub fn format_bytes(bytes: u64) -> String {
         return format!("{bytes} B");
     }
 
+    // The size in tenths of a unit of `2^shift` bytes, rounded. 10,240 tenths make the next unit.
     let tenths_of_unit = |shift: u32| (u128::from(bytes) * 10 + (1 << (shift - 1))) >> shift;
     let mut shift = 10;
     let mut unit = "KiB";
