@@ -47,14 +47,16 @@ impl HashChain {
         let index = sequence.checked_sub(self.first_sequence).filter(|index| *index > 0)? as usize;
         let next_hash = self.hashes.get(index + 1)?;
 
-        // The last link is reserved for the departure.
+        // No report may use the last link, even as its MAC's key. That link is reserved for the *departure*, the record
+        // with which the host announces that it is shutting down.
         if index + 2 >= self.hashes.len() {
             return None;
         }
         Some((self.hashes[index], *next_hash))
     }
 
-    /// The last link.
+    /// The last link, which authenticates the host's departure. Disclosing it ends the chain, because all other links
+    /// follow from it.
     #[must_use]
     pub fn last_hash(&self) -> HashLink {
         self.hashes[HASH_CHAIN_LENGTH as usize]
@@ -100,7 +102,11 @@ impl DisclosedChainHash {
     }
 }
 
-/// A report's MAC, keyed with the next link, which only the owner knows so far.
+/// A report's MAC, keyed with the next link, which only the owner knows so far. When the next report discloses that
+/// link, the MAC shows whether a forwarding host altered this one.
+///
+/// It has only two bytes, to keep reports small. A forger who lacks the key cannot test a guess in advance, and so
+/// succeeds once in 65,536 tries.
 #[must_use]
 pub fn report_mac(next_hash: &HashLink, report: &Report) -> [u8; 2] {
     let header = [report.card.to_be_bytes(), report.version.sequence.to_be_bytes()].concat();

@@ -178,6 +178,7 @@ impl ConnectivityTester {
     /// Handles a welcome. The peer's ping may still follow.
     pub fn handle_hello_reply(&mut self, address: SocketAddr) {
         for peer in self.peers.iter_mut().filter(|peer| peer.address == address) {
+            // `min` replaces `Silent`, but keeps `Reaches` if the ping arrived first.
             peer.reachability = peer.reachability.min(Reachability::OnlyAnswers);
         }
         self.set_seed_result(address, SeedState::Answers);

@@ -232,7 +232,9 @@ impl Relay {
         self.retransmissions.push(Retransmission { record_ref, transmissions_left });
     }
 
-    /// Sends the local report to one relay in each group.
+    /// Sends the local report to one relay in each other group, and queues it for our own group, whose relay is this
+    /// host. A prefix shorter than `DIRECT_MODE_PREFIX_BITS` means that there are groups; in direct mode, nothing is
+    /// queued.
     pub fn send_report_to_relays(&mut self, cx: &GossipContext, broadcast_context: &mut BroadcastContext) {
         self.last_report_relays.clear();
         broadcast_context.send_to_relays(
@@ -442,7 +444,8 @@ impl Relay {
     ) {
         self.urgent_queue.retain(|_, (record_ref, _)| cx.roster.get(record_ref.id).is_some());
 
-        // Hold back unverified hosts, and metadata records under validation, which would resolve to their old version.
+        // Hold back the records of a host whose address and session are not yet verified. Also hold back metadata whose
+        // address is still being validated, because the table has only its old version.
         let should_defer_record = |record_ref: &RecordRef| {
             record_ref.is_metadata() && is_awaiting_address_validation(record_ref.id)
                 || !cx.roster.is_verified(record_ref.id)
@@ -459,6 +462,7 @@ impl Relay {
             return;
         }
 
+        // A report of a host that is not under suspicion refutes nothing, and so carries only its load.
         let is_load_report = |record_ref: &RecordRef| {
             record_ref.is_report() && cx.roster.get(record_ref.id).is_some_and(|host| host.suspicion.is_none())
         };
@@ -573,12 +577,14 @@ impl BroadcastContext<'_> {
             cx.live_set.responsive_ids.iter().copied().filter(|id| *id != cx.local_id).collect();
         self.rng.shuffle(&mut relays);
         for relay in relays.into_iter().take(FALLBACK_RELAY_COUNT) {
+            // A prefix of zero bits makes the relay forward the records to every host.
             let message = Message::Handover { bits: 0, urgency: Urgency::Urgent, records: records.to_vec() };
             self.send(cx, Urgency::Urgent, relay, message);
         }
     }
 
-    /// Sends each member of our group the queued records that are addressed to it.
+    /// Sends each member of our group the queued records that are addressed to it: those whose prefix length it shares
+    /// with this host. A host is not sent records about itself, except a suspicion, which it must refute.
     fn send_batches_to_group(&mut self, cx: &GossipContext, urgency: Urgency, queue: &[(u8, Vec<Aged<Record>>)]) {
         let Some(shortest_prefix) = queue.iter().map(|(prefix_bits, _)| *prefix_bits).min() else { return };
         let group = groups::group_members(&cx.live_set.live_ids, cx.local_id, shortest_prefix);

@@ -99,6 +99,7 @@ impl RelaySelector {
         let group = groups::group_members(&cx.live_set.live_ids, requester, cx.live_set.prefix_bits);
         let hosts_missing_reports: Vec<NodeId> =
             group.iter().copied().filter(|id| self.missed_delivery_times.contains_key(id)).collect();
+        // This host is the relay of its own group, so that group has no relay to demote.
         if hosts_missing_reports.len() < MISSED_DELIVERY_THRESHOLD || group.contains(&cx.local_id) {
             return;
         }

@@ -278,7 +278,8 @@ impl FailureDetector {
         if is_overdue { NeighbourProbe::Overdue } else { NeighbourProbe::Probing }
     }
 
-    /// Records a heartbeat, or a ping sent in place of one.
+    /// Records a heartbeat, or a ping sent in place of one. Its time is kept only if the sender rotates its heartbeats,
+    /// because only then is the next one expected at a fixed time.
     pub fn record_heartbeat(&mut self, cx: &GossipContext, sender: NodeId) {
         let received_at = cx
             .roster
@@ -327,7 +328,8 @@ impl FailureDetector {
         self.deadline = heartbeat_deadlines.chain(next_round_robin_heartbeat_at).chain(probe_deadlines).min();
     }
 
-    /// When a watched host's silence triggers a probe.
+    /// When a watched host's silence triggers a probe: after its heartbeat period plus the grace period. Each refuted
+    /// suspicion doubles that timeout, up to the host's T or 2.9 s, whichever is longer.
     fn probe_start_time(&self, cx: &GossipContext, watched: &WatchedHost) -> Timestamp {
         let interval = cx.roster.get(watched.id).map_or(cx.settings.interval, Host::interval);
         let base_timeout = heartbeat_period(interval) + HEARTBEAT_GRACE_PERIOD;
@@ -526,6 +528,8 @@ impl FailureDetector {
             }
 
             match probe_result {
+                // For a ring neighbour, the helper's word is not enough: `advance_probe` waits for a new report as
+                // proof. For any other watched host, it ends the probe.
                 Verdict::Alive if watched.is_neighbour => {
                     probe.reported_alive_at.get_or_insert(now);
                 }

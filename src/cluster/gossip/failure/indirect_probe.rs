@@ -73,6 +73,7 @@ impl IndirectProbes {
             if is_alive {
                 existing_probe.cached_result = Some(Verdict::Alive);
             }
+            // The watcher asks again, so the forwarded report may have been lost. Allow it to be sent again.
             existing_probe.is_report_forwarded = false;
             if let Some(probe_result) = existing_probe.cached_result {
                 send_probe_result(requester, probe_request, probe_result, out);
@@ -104,6 +105,7 @@ impl IndirectProbes {
     pub fn forward_report_to_requesters(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         let newest_record_at = cx.roster.get(id).and_then(Host::newest_record_at);
         for probe in self.probes.iter_mut().filter(|probe| probe.probe_request.suspect == id) {
+            // A record from before the probe began could precede a crash, and so proves nothing.
             let proves_suspect_alive =
                 probe.cached_result == Some(Verdict::Alive) && newest_record_at >= Some(probe.started_at);
             if proves_suspect_alive && !probe.is_report_forwarded {
@@ -129,6 +131,9 @@ impl IndirectProbes {
 
         for probe in &mut self.probes {
             let last_heard = cx.last_heard(probe.probe_request.suspect);
+            // A probe without a verdict finds the suspect alive as soon as it is heard. Otherwise, when its next step
+            // is due, it sends a ping or, after the last one, finds the suspect silent. Only a new verdict is sent
+            // below.
             if probe.cached_result.is_none() && last_heard.is_some_and(|last_heard| last_heard > probe.started_at) {
                 probe.cached_result = Some(Verdict::Alive);
             } else if probe.next_step_at > cx.now {
