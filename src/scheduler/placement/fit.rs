@@ -67,7 +67,7 @@ struct Room<'a> {
     /// The cores, which are hardware threads if the job counts those.
     cores: u32,
     busy: u32,
-    /// Also counts a high load average, whose tasks may only be pausing or blocked.
+    /// Like `busy`, but at least the load average if that exceeds half the CPUs, because its tasks may only be pausing.
     usually_busy: u32,
     speed_class: u32,
     /// The ranks of the whole job, or 1 if it asks for a number of hosts.
@@ -130,7 +130,8 @@ impl Room<'_> {
 pub fn busy_cpus(host: &HostView, pending_hundredths: u32) -> u32 {
     let load = host.load1_hundredths.unwrap_or(0);
     let running = recent_load::still_running(host).unwrap_or(load);
-    // What the run queue has beyond the load average may be the pending work.
+    // Tasks that the run queue has beyond the load average may be the pending work, so they are not counted twice. With
+    // a load of 1, 3 running and 2 pending, 3 CPUs are busy.
     let expected = running.max(load.min(running).saturating_add(pending_hundredths));
     whole_tasks(expected).max(QueueState::from_host(host).reserved_cpus)
 }
@@ -214,11 +215,13 @@ fn choose_slots<'a>(rooms: &[Room<'a>], total: u32, may_split_hosts: bool, is_ex
         if offer.slots < room.whole.rank_count() {
             offers.push(Reverse(room.offer(offer.index, room.next_slot_count(offer.slots))));
         }
+        // If this offer fits badly, prefer an unused host on which just the remainder fits better.
         if is_exact && !may_split_hosts && (offer.fit.contention > UNCONTENDED || offer.fit.has_scarce_memory) {
             offer = offer_for_remainder(rooms, &assigned, shortfall).map_or(offer, |other| other.min(offer));
         }
 
         let mut added = offer.slots.saturating_sub(assigned[offer.index]);
+        // Stop at the total if it is exact, or if surplus ranks on a split host would share cores.
         if is_exact || may_split_hosts && offer.fit.shares_cores {
             added = added.min(shortfall);
         }

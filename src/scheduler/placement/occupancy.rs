@@ -69,7 +69,8 @@ pub(super) fn lower_quartile<'a>(hosts: impl Iterator<Item = &'a RankedHost<'a>>
 }
 
 /// The key that orders tied hosts for a login: whether the host is *full*, and then its occupancy with pending work and
-/// one more login. A host is full if each physical core has a user or a pending job.
+/// one more login. A host is full if each physical core has a user or a pending job. No host counts as emptier than
+/// `users_per_cpu_min`, because it may be empty only because it refuses logins.
 pub(super) fn after_login(ranked: &RankedHost<'_>, users_per_cpu_min: u32, rng: &mut SeededRng) -> (bool, u32) {
     let users_per_cpu = (ranked.users_per_cpu + ranked.stray_tasks_per_cpu()).max(users_per_cpu_min);
     let ranked = RankedHost { users_per_cpu, ..*ranked };
@@ -79,6 +80,7 @@ pub(super) fn after_login(ranked: &RankedHost<'_>, users_per_cpu_min: u32, rng: 
 
     let cores_in_use = users.saturating_add(pending).saturating_add(USER / 2) / USER;
     let is_full = cores_in_use >= physical_core_count(ranked.host, ranked.cores);
+    // A full host's clock is ignored. Its extra half user favours the larger of such hosts.
     let present = if is_full { (users.min(COUNTED_USERS_MAX) + USER / 2) / cpus } else { ranked.occupancy() };
 
     // The new user counts as a random fraction, so that simultaneous users choose different hosts. If that fraction is

@@ -74,7 +74,8 @@ impl UserId {
 pub struct ClientProcess {
     /// The user that it runs as.
     pub user: UserId,
-    /// Distinguishes that user's processes.
+    /// Distinguishes that user's processes: a process id (below 2^32), 2^32 plus a TCP port, a number with the
+    /// `UNIX_CONNECTION` bit, or 0 if nothing is known.
     pub process: u64,
 }
 
@@ -82,7 +83,7 @@ impl ClientProcess {
     /// Marks a number that stands for a Unix connection. Process ids and the numbers of TCP clients are lower.
     const UNIX_CONNECTION: u64 = 1 << 33;
 
-    /// The same user under another process number, the bitwise complement.
+    /// The same user under another process number, which has its own rate limit.
     #[must_use]
     pub fn alias(self) -> Self {
         Self { process: !self.process, ..self }
@@ -203,7 +204,8 @@ impl UserState {
         Self { job_tokens: JOB_TOKEN_BUCKET_CAPACITY, refilled_at: now, ..Self::default() }
     }
 
-    /// Whether `placements`, which exceed the bucket, count in full.
+    /// Whether `placements`, which exceed the token bucket, still count in full for other users. They must be a
+    /// parallel job of plausible size, from a user who has reported few such jobs lately.
     fn admit_large_job(&mut self, now: Timestamp, placements: &[PlacedJobs]) -> bool {
         let is_parallel = placements.len() > 1 || placements.iter().any(|placed| placed.count > 1);
         let is_plausible = placements.iter().all(|placed| f64::from(placed.count) <= job_cap_for_owner(placed.cores));
@@ -211,6 +213,7 @@ impl UserState {
             return false;
         }
 
+        // The count stops at twice the limit, so that a user recovers about a minute after a flood.
         self.large_jobs.add(now, 1.0, 2.0 * LARGE_JOBS_PER_MINUTE_MAX);
         self.large_jobs.remaining(now) <= LARGE_JOBS_PER_MINUTE_MAX
     }
@@ -255,7 +258,7 @@ impl PendingJobs {
         user_state.clients.insert(process, now);
         user_state.last_request_at = now;
 
-        // Other users never see more than one job per core.
+        // Other users see at most one job per core, and of that only the fraction that this user's tokens cover.
         let placements: Vec<PlacedJobs> = placements.into_iter().collect();
         let capped_count = |placed: &PlacedJobs| f64::from(placed.count).min(job_cap_for_other_users(placed.cores));
         let mut allowed_fraction = user_state.take_job_tokens(now, placements.iter().map(capped_count).sum());
@@ -325,7 +328,7 @@ impl PendingJobs {
         });
     }
 
-    /// Enforces the limit on users.
+    /// Evicts the least recently active user if `user` is new and there is no room.
     fn enforce_user_limit(&mut self, user: UserId) {
         if self.users.len() < TRACKED_USERS_MAX || self.users.contains_key(&user) {
             return;

@@ -110,32 +110,27 @@ impl<'a> Ranking<'a> {
 
 /// Ranks `hosts`. The same seed gives the same order.
 ///
-/// This is the whole order under `balanced`. Quoted names are the labs and classes of tests/fleets/classes that need a step.
+/// This is the whole order under `balanced`. `ties` decides steps 5 and 6, `preference` step 7, and `occupancy` steps 8
+/// and 9. The simulated labs in `tests/fleets/classes` exercise them.
 ///
 /// 1. Hosts that fail `criteria` or have no usable address are excluded.
 /// 2. Hosts whose sshd is down come last: they have no load, but nobody can log in.
 /// 3. Cores are capped at a multiple of the median, in case a host overstates them.
-/// 4. The others are sorted by [`Cost`]: load ("partly busy"), pending work ("in ten seconds"), the console ("console users")
-///    and memory ("no memory").
-/// 5. Each place goes to a host that is tied with the cheapest remaining one. A host is tied if:
-///    - its cost is within the tolerance, because small loads are noise ("equal");
-///    - it costs more only for its size ("small virtual hosts"), unless it is among the smallest and no faster
-///      ("three generations"); or
-///    - it is much faster and has an idle core ("one much faster").
-/// 6. For logins, a host is also tied for best if only a stray load keeps it out: up to half a task per CPU
-///    more than the cheapest host has ("stray loads").
+/// 4. The others are sorted by [`Cost`], which rises with load, pending work, a console user and scarce memory.
+/// 5. Each place goes to a host that is *tied* with the cheapest remaining one, so that users spread out. A host is
+///    tied if its cost is within the tolerance, or if it is much faster and has an idle core. It is also tied if it
+///    costs more only for its size, unless it is among the smallest and no faster.
+/// 6. For logins, a host is also tied for best if only *stray tasks* keep it out: up to half a task per CPU more than
+///    the cheapest host has. The user computes later, when those may have ended.
 /// 7. Of tied hosts, those with a late report come last, because they may have crashed.
-/// 8. Of the rest, those with a user or pending job for each physical core come last ("too small, unequal"). Their clocks are
-///    ignored, and so are users beyond a limit ("forgotten sessions").
-/// 9. Then the fewest users per CPU come first ("editing"). These count as users too:
-///    - further logins of a shared account ("one account");
-///    - pending jobs, whose sessions are not reported yet ("in two minutes");
-///    - the stray tasks of step 6;
-///    - a lower clock ("a few newer");
-///    - a random fraction of the new user, so that simultaneous logins part ("in ten seconds").
+/// 8. Of the rest, those with a user or pending job for each physical core come last. Their clocks are ignored, and so
+///    are users beyond a limit, who are mostly forgotten sessions.
+/// 9. Then the fewest users per CPU come first, because users who only edit add no load until they compute. Further
+///    logins of a shared account, pending jobs, stray tasks and a lower clock all count as users. So does a random
+///    fraction of the new user, so that simultaneous logins choose different hosts.
 ///
-/// In steps 8 and 9, a host that cannot count users is average ("some count no users"). No host counts as emptier than the
-/// lower quartile of those tied for best in step 5, because it may be empty for a bad reason ("one of 8 refuses").
+/// In steps 8 and 9, a host that cannot count users is average. No host counts as emptier than the lower quartile of
+/// those tied for best in step 5, because it may be empty only because it refuses logins.
 ///
 /// A login cannot see whether ssh succeeds, so its launcher then demotes two kinds of host. The host that the user has just
 /// tried moves behind the others that are tied for best, and hosts that have refused the user's jobs move to the end.
@@ -180,6 +175,7 @@ pub fn rank<'a>(hosts: &'a [HostView], criteria: &SelectionCriteria, seed: u64) 
         ties::set_tie_costs(&mut hosts);
     }
 
+    // Take the quartile before stray tasks tie further hosts.
     let tied_for_best = hosts.iter().filter(|ranked| ties::is_tied(ranked, &hosts[0], tolerance));
     let users_per_cpu_min = occupancy::lower_quartile(tied_for_best);
     if criteria.counts_stray_load {

@@ -133,6 +133,7 @@ pub fn assign_equal_slots<'a>(
     let mut sizes: Vec<u32> = Vec::new();
     for candidate in candidates.clone() {
         sizes.insert(sizes.partition_point(|size| *size >= candidate.rank_count()), candidate.rank_count());
+        // Try the `count` largest hosts, each with a share that fits the smallest of them, whose size is `size`.
         for (count, &size) in (1_u32..).zip(&sizes) {
             let share = if request == SlotRequest::Cpus(total) { size } else { size.min(total / count) };
             let shortfall = total.saturating_sub(share.saturating_mul(count));

@@ -64,7 +64,8 @@ pub(super) fn set_stray_tasks(hosts: &mut [RankedHost<'_>], tolerance: f64) {
             continue;
         }
 
-        // The limit applies to whole tasks, so that a host with a steady load at the limit does not come and go.
+        // The extra tasks are stray if they are few and the host would be tied without them. They are rounded, so that
+        // a host with a steady load at the limit does not come and go.
         let cpus = f64::from(ranked.cores);
         let excess_per_cpu = load_per_cpu(ranked) - load_per_cpu(&cheapest);
         let tasks = (excess_per_cpu * cpus).round();
@@ -83,6 +84,7 @@ fn load_per_cpu(ranked: &RankedHost<'_>) -> f64 {
 fn smallest_needed_size(hosts: &[RankedHost<'_>]) -> u32 {
     let mut cpus_by_size: BTreeMap<u32, u64> = BTreeMap::new();
     for ranked in hosts {
+        // The load is below half a task per CPU.
         let is_mostly_idle = ranked.host.load1_hundredths.unwrap_or(0) / 50 < ranked.host.cores.unwrap_or(0);
         if is_mostly_idle {
             *cpus_by_size.entry(ranked.cores).or_default() += u64::from(ranked.cores);
@@ -109,6 +111,7 @@ fn harmless_load_per_cpu(ranked: &RankedHost<'_>, cheapest: &RankedHost<'_>) -> 
     let host = ranked.host;
     let load = f64::from(host.load1_hundredths.unwrap_or(0)) / 100.0;
     let pending = f64::from(unseen_load_hundredths(host)) / 100.0;
+    // A core counts as idle if more than half of it is unused.
     if load + pending + 0.5 >= f64::from(physical_cores::from_host(host).unwrap_or(0).min(ranked.cores)) {
         return 0.0;
     }
@@ -141,7 +144,8 @@ pub(super) fn order_ties<'a, K: Ord>(
             continue;
         }
 
-        // Add the hosts that are tied with this one. Both lists are sorted, so each is read only once.
+        // Add the hosts that this one ties by cost or by tie cost; those with stray tasks all join in the first pass.
+        // Each list resumes where the previous pass stopped.
         let cost_limit = hosts[cheapest].cost.total() + tolerance;
         let tie_cost_limit = hosts[cheapest].tie_cost.unwrap_or(f64::NEG_INFINITY) + tolerance;
         while let Some(index) = by_cost
