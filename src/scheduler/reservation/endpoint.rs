@@ -71,8 +71,8 @@ impl ReservationEndpoint {
     ) -> Option<(ClaimAnswer, AnswerDetails)> {
         let answer = self.forwarder.claim(now, outgoing, pid);
         self.route_claims(now, local_id);
-        // The local ledger has already answered, so the client need not poll again. The forwarder does not pass on the
-        // acknowledgement of a cancellation (a count of zero), which is therefore made here.
+        // For a claim on this host, `route_claims` has just fetched the ledger's answer, so a second call collects it.
+        // The forwarder drops the acknowledgement of a cancellation (a count of zero), so that is made here.
         match answer {
             None if outgoing.host == local_id && outgoing.claim.count == 0 => {
                 Some((ClaimAnswer::Given(0), AnswerDetails::default()))
@@ -155,6 +155,7 @@ impl ReservationEndpoint {
             }
         }
 
+        // Pass on the ledger's request for a GPU sample. If the last one was too recent, tick when the next is allowed.
         if now < self.next_sample_time {
             self.next_tick_time = self.next_tick_time.min(self.next_sample_time);
         } else if self.ledger.take_gpu_sample_request() {

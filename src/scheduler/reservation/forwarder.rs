@@ -79,7 +79,8 @@ impl OutgoingClaim {
         self.claim == other.claim && intent(self) == intent(other)
     }
 
-    /// Whether the host will send a wake-up when this refusal no longer holds.
+    /// Whether the host will send a wake-up when this refusal no longer holds. The claim must wait there for some
+    /// device. A host that is ready (a shortfall of zero) or says to retry soon must be asked again.
     fn is_cacheable_refusal(&self, answer: ClaimAnswer, details: AnswerDetails) -> bool {
         let is_queued = self.details.is_some() && self.claim.waits && self.claim.fitting != 0;
         is_queued
@@ -112,6 +113,7 @@ impl ClaimForwarder {
                             if is_grant { ClaimState::Granted } else { ClaimState::Refused(answer, details) };
                         return Some((answer, details));
                     }
+                    // An unchanged claim gets its recent refusal again, unless the host has sent a wake-up.
                     ClaimState::Refused(answer, details)
                         if age < REFUSAL_LIFETIME
                             && !tracked_claim.has_received_wake_up
@@ -153,6 +155,7 @@ impl ClaimForwarder {
         let is_grant = matches!(answer, ClaimAnswer::Given(1..));
         tracked_claim.was_granted |= is_grant;
 
+        // An acknowledged cancellation is forgotten. A claim's first answer is kept for its client.
         match (tracked_claim.outgoing.claim.count == 0, answer == ClaimAnswer::Given(0)) {
             (true, true) => {
                 self.claims.remove(&(host, request));

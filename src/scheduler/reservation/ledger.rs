@@ -225,6 +225,7 @@ impl ReservationLedger {
             let is_waiting_for_set_aside = entry.request.intent.set_aside && !allotment.is_set_aside;
             entry.set_aside_wait_time =
                 if is_waiting_for_set_aside { entry.set_aside_wait_time + elapsed } else { Duration::ZERO };
+            // The limiter forgets its idle time when it pauses, so none is left to refund when the job starts.
             if self.set_aside_limiter.is_paused() {
                 entry.set_aside_time = Duration::ZERO;
             }
@@ -261,8 +262,8 @@ impl ReservationLedger {
         }
     }
 
-    /// If an ended grant had no holder and its GPUs were never seen in use, the wasted time is charged to its user's
-    /// credit.
+    /// Removes the selected grants. After a job that held GPUs or memory, a new sample is requested to show them free.
+    /// If a grant had no holder and its GPUs were never seen in use, its user's credit pays for the wasted time.
     fn end_grants(&mut self, now: Timestamp, has_ended: impl Fn(&Grant) -> bool) {
         let ended_grants: Vec<Grant> = self.grants.extract_if(.., |grant| has_ended(grant)).collect();
         for grant in ended_grants {

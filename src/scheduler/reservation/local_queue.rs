@@ -346,6 +346,8 @@ impl UserQueue {
         }
 
         let mut dead = BTreeSet::new();
+        // Check every process that has a turn, and a limited number of others, starting after the last one checked.
+        // Dead processes do not use up checks, so a killed batch is removed in one tick.
         let mut checks_left = PROCESS_CHECKS_PER_TICK;
         let last_checked_token = self.last_checked_process;
         let processes_after_cursor = self.processes.iter().filter(|(token, _)| Some(**token) > last_checked_token);
@@ -363,7 +365,7 @@ impl UserQueue {
             }
         }
 
-        // Processes that others have displaced from their jobs are removed too.
+        // `withdraw` also drops processes without a job, which `register` leaves behind if a job has too many.
         if !dead.is_empty() || self.processes.len() > self.entries.len() * PROCESSES_PER_JOB_MAX {
             self.withdraw(|_, token| dead.contains(&token));
         }

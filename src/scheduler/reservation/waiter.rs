@@ -102,7 +102,7 @@ pub struct Waiter {
     needs_set_aside: bool,
     set_aside: SetAsideHostSelector,
     is_probing: bool,
-    /// This round began by asking for grants, although it is probing now.
+    /// This round asked for grants and got too few. The next one then probes, however many hosts seem ready.
     got_too_few_grants: bool,
     /// The hosts that have granted the request in this round.
     granting_hosts: Vec<NodeId>,
@@ -204,6 +204,7 @@ impl Waiter {
         answer: Option<ClaimAnswer>,
     ) -> Option<ClaimOutcome> {
         let timeout = if self.is_probing { ANSWER_TIMEOUT } else { self.answer_timeout };
+        // A grant of the wrong number of devices does not answer this claim, and is treated as silence.
         let block_reason = match answer {
             Some(ClaimAnswer::Given(devices)) if devices.count_ones() == u32::from(self.gpus_per_host) => {
                 self.granting_hosts.push(host);
@@ -309,6 +310,7 @@ impl Waiter {
     /// Ends an unsuccessful round. Returns the pause before the next one, or `None` if the time is up.
     pub fn end_round(&mut self, now: Timestamp) -> Option<Duration> {
         let is_best_host_not_ready = matches!(self.most_promising_host(), Some((BlockReason::Settling, _)));
+        // A request that does not queue keeps trying for the longest timeout among this round's obstacles.
         let retry_timeout_without_wait = self.block_reasons.drain(..).map(|(block_reason, _)| match block_reason {
             BlockReason::Settling => HOST_NOT_READY_TIMEOUT,
             BlockReason::Queued(_) => RETRY_TIMEOUT_AFTER_REFUSAL,

@@ -58,6 +58,8 @@ impl ReservationLedger {
         self.advance(now);
 
         let matches_request = |grant: &&Grant| grant.requester == request.requester && grant.request == claim.request;
+        // A cancellation is acknowledged with an empty grant. A repeated claim gets its grant again, and a delayed
+        // claim of a finished request is refused. Any other claim is judged by the plan.
         let answer = if claim.count == 0 {
             self.cancel(now, request, claim.waits);
             ClaimAnswer::Given(0)
@@ -105,7 +107,8 @@ impl ReservationLedger {
             return (ClaimAnswer::NotNow(waiters_ahead as u32), details);
         }
 
-        // If a new sample could make the request fit, take one and tell the waiter to retry soon.
+        // Tell the waiter to retry soon if the request fits but the ledger is not ready, or if a new sample could make
+        // it fit. Older clients, whose request numbers do not decode, never get that flag.
         let possibly_idle_mask = self.measured.possibly_idle_gpu_mask(now);
         let lacks_host_sample = demand.needs_cpus_or_memory() && self.measured.host_sampled_at.is_none();
         let may_fit_after_sample = lacks_host_sample
@@ -164,6 +167,7 @@ impl ReservationLedger {
         // A daemon that has just started cannot judge the request yet.
         let can_set_aside =
             self.may_set_aside_for(now, &entry.request) || now.since(self.started_at) < RESTART_GRACE_PERIOD;
+        // The waiter has long asked this host in vain, because nothing became free to set aside.
         let has_set_aside_timed_out = entry.set_aside_wait_time >= INITIAL_SET_ASIDE_TIMEOUT && !allotment.is_set_aside;
         if is_refused || has_set_aside_timed_out || !can_set_aside {
             return None;

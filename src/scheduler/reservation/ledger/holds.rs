@@ -103,8 +103,8 @@ impl ReservationLedger {
         owner: &ReservationOwner,
         resources: Resources,
     ) -> Result<usize, HoldReservationAnswer> {
-        // A running job takes over an unheld grant only if that has exactly its GPUs. A grant of the job slot, which
-        // only spaces out the starts of jobs, is never held: it expires on its own.
+        // `active_gpu_mask` is zero until the job starts. A running job takes over a grant without a holder only if
+        // that has exactly its GPUs. A grant of the job slot, which only spaces out starts, is never held.
         let matches_request = |grant: &Grant| {
             grant.request == hold.request
                 && grant.devices & Claim::JOB_SLOT == 0
@@ -194,6 +194,7 @@ impl ReservationLedger {
     ) -> Result<Pool, HoldReservationAnswer> {
         let devices = hold.active_gpu_mask & ALL_GPUS_MASK;
         let uptime = now.since(self.started_at);
+        // The extra second allows for the rounding of the age.
         let predates_daemon = u64::from(hold.age_seconds) + 1 >= uptime.as_secs();
         let is_in_restore_period = uptime < RESTART_GRACE_PERIOD || uptime < JOB_RESTORE_PERIOD && predates_daemon;
 
@@ -212,7 +213,8 @@ impl ReservationLedger {
             return Err(HoldReservationAnswer::Unavailable);
         }
 
-        // A running job outranks a grant whose job has not started. That job's holder will reserve again.
+        // Drop the grants without a holder that share this job's GPUs, because a running job outranks one that has not
+        // started. Drop this request's own old grant too, unless it is only the job slot.
         self.grants.retain(|grant| {
             let is_superseded = grant.request == hold.request && grant.devices != Claim::JOB_SLOT;
             grant.holder.is_some() || grant.devices & devices == 0 && !is_superseded

@@ -154,7 +154,8 @@ impl ReservationLedger {
             })
         });
 
-        // A probe that fits does not start, so its part counts as set aside.
+        // A request that can start withholds its part. One that cannot does so only if the host is willing, and it has
+        // asked for setting aside or is a probe that fits.
         let can_start = wait_reason.is_none() && !request.intent.is_probe;
         let wants_set_aside = request.intent.set_aside || wait_reason.is_none();
         let should_withhold = can_start || wants_set_aside && self.may_set_aside_for(now, request);

@@ -83,6 +83,7 @@ impl Queue {
         }
         self.make_room_for(&request.user)?;
 
+        // An older client sends no submission time, so its request counts as the newest.
         let latest_submission = || self.entries.iter().map(|entry| entry.submitted_unix_micros).max().unwrap_or(0);
         self.entries.push(QueueEntry {
             request: request.clone(),
@@ -141,7 +142,8 @@ impl Queue {
         order
     }
 
-    /// Orders requests by age, except that an interactive one comes just before its user's oldest.
+    /// Orders requests by age, except that an interactive one comes just before its user's oldest. It takes the oldest
+    /// one's time as the first key, and wins on the second.
     fn seniority(&self, entry: &QueueEntry) -> (u64, u64) {
         let submitted = entry.submitted_unix_micros;
         if !entry.request.is_interactive {

@@ -93,6 +93,7 @@ impl SetAsideHostSelector {
     /// Chooses `count` of the `asked_count` hosts. Ready hosts come first, then those that are already chosen, then
     /// those with the fewest expiries, and then those with the lowest shortfall.
     pub fn choose(&mut self, now: Timestamp, count: usize, asked_count: usize) {
+        // Asked hosts that never sent details are taken for older daemons, which may still grant the request.
         let legacy_host_count = asked_count.saturating_sub(self.hosts.len());
         let mut candidates = Vec::new();
         for (host, candidate) in &mut self.hosts {
