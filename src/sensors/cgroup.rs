@@ -131,8 +131,8 @@ impl Cgroups {
         let (_, mounts) = &self.last_cgroup_and_mount_state;
         let online = count_machine_cpus(machine, mounts);
 
-        // Fewer CPUs count as a limit only if a limit file exists too. A whole machine can also show fewer CPUs than
-        // are online, because its effective CPUs exclude isolated ones.
+        // A whole machine can also show fewer CPUs than are online, because isolated ones are excluded. The limit files
+        // tell the two apart: in version 2, a container's cgroup has them, but the machine's root cgroup does not.
         let has_fewer_cpus = limits.cores.is_some_and(|cores| cores < online.unwrap_or(u32::MAX));
         let limit_files = [("cpu", "cpu.max"), ("cpu", "cpu.cfs_quota_us"), ("cpuset", "cpuset.cpus")];
         let has_cpu_limit = has_fewer_cpus && limit_files.iter().any(|(name, file)| dir_of(name).join(file).exists());
@@ -247,6 +247,7 @@ impl CgroupHierarchy {
             CgroupVersion::V1 => group.controllers.iter().any(|name| mount.super_options.contains_key(name)),
             CgroupVersion::V2 => group.hierarchy == 0,
         })?;
+        // A container may mount only a subtree. The process must be inside it: `/a/b` is in `/a`, but `/ab` is not.
         let process_cgroup_path = process_cgroup.pathname.strip_prefix(mount.root.trim_end_matches('/'))?;
         if !process_cgroup_path.is_empty() && !process_cgroup_path.starts_with('/') {
             return None;

@@ -186,7 +186,8 @@ fn is_read_only_after_error(mount: &MountInfo, machine: &LocalMachine) -> bool {
         return read_number(&statistics.join("errors_count")).is_some_and(|count| count > 0);
     }
 
-    // The options come from ext4's own list, because the mount table omits those that are the file system's default.
+    // The superblock still shows `rw`. Writes have stopped if ext4 remounts on errors and has had one since boot. The
+    // mount table omits default options, so read ext4's own list.
     let options = read(&machine.proc.join("fs/ext4").join(name).join("options")).unwrap_or_default();
     if !options.lines().any(|option| option == "errors=remount-ro") {
         return false;

@@ -76,6 +76,7 @@ impl LogicalCpuCounter {
     }
 
     pub fn read(&mut self, cx: &ReadContext<'_>) -> Option<u32> {
+        // Choose the key under which the count is cached. lxcfs can change its `cpuinfo` at any time, so it gets none.
         let version = match self.cpuinfo.backing_kind() {
             Some(FileBackingKind::Kernel) | None => {
                 self.cpu_list_files.online.read_text(cx).map(CpuinfoCacheKey::OnlineCpus)
@@ -92,7 +93,7 @@ impl LogicalCpuCounter {
         let cpu_count = self
             .cpu_count
             .get_or_compute(version, || count(&mut self.cpuinfo, |line| line.starts_with(b"processor")))
-            // `cpu0 …`, but not the total in `cpu …`.
+            // If `cpuinfo` lists no CPU, count the `cpuN` lines of `stat`.
             .or_else(|| count(&mut self.stat, |line| matches!(line, [b'c', b'p', b'u', b'0'..=b'9', ..])))?;
 
         let allowed_cpus = self.cpu_list_files.allowed_cpus(cx).and_then(|list| count_processors(&list));

@@ -76,7 +76,8 @@ impl LocalDisks {
     /// The file systems, and the used percentage of the fullest volume.
     pub fn read(&mut self, cx: &ReadContext<'_>) -> (LocalDiskUsage, Option<u8>) {
         if let Some(mounts) = self.mountinfo.fold_if_changed(cx, add_mount) {
-            // Only directories are selected, because containers also mount single files.
+            // `paths` starts with the file systems that hold no watched directory, so the rest of `select_all` are the
+            // watched ones. Only directories are selected, because containers also mount single files.
             let mut paths = select(&mounts, &self.watched_dirs, Path::is_dir);
             let unwatched: BTreeSet<_> = paths.iter().collect();
             let all_mount_points = select_all(&mounts, Path::is_dir);

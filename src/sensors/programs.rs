@@ -137,7 +137,8 @@ impl FactProgram {
         let (status, mut bytes) = self.execute()?;
         let mut output = ProgramOutput::default();
         if bytes.len() > OUTPUT_BYTES_MAX {
-            // It probably died of the closed pipe.
+            // Reading stops at the limit, so a failure is blamed on the closed pipe. After a success, the whole lines
+            // within the limit are kept.
             if !status.success() {
                 return Err(ProgramError::OutputTooLong);
             }
@@ -165,7 +166,7 @@ impl FactProgram {
 
     /// Reads one byte more than the limit, so that the caller can tell if the output is incomplete.
     fn execute(&self) -> Result<(ExitStatus, Vec<u8>), ProgramError> {
-        // An interpreter reopens the script through this descriptor.
+        // Let the child inherit the descriptor, because an interpreter reopens the script through it.
         fcntl(&self.file, FcntlArg::F_SETFD(FdFlag::empty())).map_err(io::Error::from)?;
         let child = Command::new(format!("/proc/self/fd/{}", self.file.as_raw_fd()))
             .env_clear()

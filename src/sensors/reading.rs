@@ -112,6 +112,7 @@ impl Readings {
     /// Stores a value that was read at `now`.
     pub fn update(&mut self, now: Timestamp, value: MetricValue) {
         match value {
+            // The table's container comes from `Limits`, so it is kept.
             MetricValue::Mounts(mounts) => self.mounts = mounts.with_container(self.mounts.container.take()),
             MetricValue::Load { average, runnable } => {
                 self.load = average;
@@ -226,6 +227,7 @@ impl Readings {
         }
         if let Some(users) = &self.users {
             let user_count = u32::try_from(users.names.len()).unwrap_or(u32::MAX);
+            // The host's console policy clears `should_avoid_host` later, unless it asks for avoidance.
             let presence =
                 UserPresence { users: user_count, console: users.is_console_in_use, should_avoid_host: true };
             presence.add_to_facts(&mut facts, &users.names);

@@ -81,6 +81,7 @@ fn parse_port(line: &str) -> Option<u16> {
     let keyword = words.next()?;
     let value = words.next()?;
     let is_relevant = ["Port", "ListenAddress", "ListenStream"].iter().any(|name| name.eq_ignore_ascii_case(keyword));
+    // A bare address names no port, although `::1` seems to end in one.
     if !is_relevant || value.parse::<IpAddr>().is_ok() {
         return None;
     }

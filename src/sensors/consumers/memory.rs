@@ -69,6 +69,7 @@ fn divide(scan: &Scan, resident: fn(&Process) -> u64, mut groups: Vec<Group<'_>>
     if scan.is_complete
         && let Some(total) = total
     {
+        // With every process visible, the excess of their sizes over the total is what they really share.
         let true_overlap = sizes.values().sum::<u64>().saturating_sub(total);
         // First assume that each page fault has copied at most one page.
         find_copies(&mut groups, true_overlap, |group| group.overlap.min(group.faulted));

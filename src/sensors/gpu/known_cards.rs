@@ -41,6 +41,7 @@ impl KnownCards {
     fn merge_with_known_cards(&mut self, list: Vec<Gpu>) -> Vec<Gpu> {
         let (nvidia_gpus, others): (Vec<Gpu>, Vec<Gpu>) =
             list.into_iter().partition(|gpu| gpu.vendor == GpuVendor::Nvidia);
+        // Group the slots by card. Only a card that is partitioned with MIG has several.
         let current: Vec<&[Gpu]> = nvidia_gpus.chunk_by(|a, b| a.mig && a.driver_index == b.driver_index).collect();
         let is_same_card = |a: &[Gpu], b: &[Gpu]| a[0].card_uuid.is_some() && a[0].card_uuid == b[0].card_uuid;
         let is_known_or_failed_card =

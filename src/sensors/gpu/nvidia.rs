@@ -81,6 +81,7 @@ impl NvidiaDriver {
             Err(NvmlError::LibRmVersionMismatch) => {
                 return Gpus { trouble: Some(DriverFault::NeedsReboot), list: cards };
             }
+            // If `nvidia-smi` lists nothing either and NVML blames the hardware, every card has failed.
             Err(error) => match smi::read_all(machine, &cards, thresholds) {
                 list if list.is_empty() && nvml::is_card_failure(&error) => {
                     cards.iter().map(|card| failed_gpu(Some(card))).collect()

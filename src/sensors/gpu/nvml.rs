@@ -190,6 +190,7 @@ impl NvmlReader<'_> {
         let mode = device.compute_mode().unwrap_or(ComputeMode::Default);
         let is_exclusive = matches!(mode, ComputeMode::ExclusiveProcess | ComputeMode::ExclusiveThread);
 
+        // MIG instances run no graphics. `None` means that the graphics processes are unknown.
         let graphics_processes = match (mig, self.can_list_processes) {
             (true, _) => Some(Vec::new()),
             (false, true) => device.running_graphics_processes().ok(),
@@ -210,6 +211,7 @@ impl NvmlReader<'_> {
             // The display matters only for a process that both computes and draws.
             let has_display =
                 list.iter().any(|process| process.is_graphics) && device.is_display_active().unwrap_or(false);
+            // Add the processes that only draw. They are never jobs, but show `job_pids` that a desktop is running.
             graphics_processes.retain(|drawing| list.iter().all(|process| process.pid != drawing.pid));
             list.append(&mut graphics_processes);
             processes::job_pids(&list, has_display, is_exclusive, gpu.memory_total_bytes)
@@ -231,7 +233,7 @@ impl NvmlReader<'_> {
                 };
                 Some(with_mps_clients(device, list.iter().map(to_compute_process).collect()))
             }
-            // nvidia-smi attributes processes to cards, not to instances.
+            // If NVML's call is unsafe or missing, ask nvidia-smi, which knows only whole cards, not MIG instances.
             None | Some(Err(NvmlError::FunctionNotFound | NvmlError::FailedToLoadSymbol(_))) if !mig => Some(
                 self.smi_processes
                     .get_or_init(smi::ComputeProcesses::read)
