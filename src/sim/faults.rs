@@ -231,7 +231,7 @@ impl Fleet {
         self
     }
 
-    /// Removes all partitions.
+    /// Removes all partitions, blocks, firewalls and per-host packet loss.
     pub fn heal_network(&mut self) -> &mut Self {
         self.world.network.partition_by_host.iter_mut().for_each(|partition| *partition = 0);
         self.world.network.blocked_links.clear();

@@ -257,6 +257,7 @@ impl SimHost {
         }
 
         let now = self.clock(world.now);
+        // Events cannot be cancelled, so the daemon's deadline may have moved since this one was scheduled.
         if self.daemon.as_ref().is_some_and(|daemon| daemon.deadline() <= now) {
             self.step(world, NodeInput::Tick);
         } else {
@@ -417,7 +418,8 @@ impl SimHost {
         }
     }
 
-    /// Decodes the extra data as a newer version would. Only relayed records count.
+    /// Decodes the extra data as a newer version would. Relayed records are stored. Of those that come from their own
+    /// host, only the ones of the unknown kind are counted.
     fn record_newer_version_data(&mut self, now: Timestamp, from: SocketAddr, bytes: &[u8]) {
         // Use a copy of the session state, because a datagram can be decrypted only once.
         let Some(mut session) = self.daemon.as_ref().map(|daemon| daemon.session().clone()) else { return };
@@ -485,7 +487,7 @@ fn message_kind_name(message: &Message) -> &'static str {
     }
 }
 
-/// Records the suspicions that `host` raises.
+/// Records the suspicions that `host` raises. One with an age above zero is only being repeated.
 fn record_suspicions(world: &mut World, host: usize, local_id: Option<NodeId>, message: &Message) {
     for Aged { age, value } in message.records() {
         if let Record::Suspicion(suspicion) = value

@@ -1,17 +1,17 @@
-//! Simulates a very large network as a few *complete* hosts, which run the real protocol, among cheap
-//! traffic *generators*.
+//! Simulates a very large network as a few *fully simulated* hosts, which run the real protocol, among cheap traffic
+//! *generators*. Host names and traffic counters call the generators "stand-ins".
 //!
 //! In the real protocol, hosts form *groups* by the first bits of their ids. Once per report interval T, a host sends
 //! its report in a *handover* to one *relay* in each group, and the relay passes the reports on to its group in
 //! a *bundle*. A host's *watchers* are the next three hosts on the ring of ids. See `docs/internals/gossip.md`.
 //!
-//! A generator has a real session, metadata and reports, but no host table. It produces the traffic that complete hosts
-//! would see:
+//! A generator has a real session, metadata and reports, but no host table. It produces the traffic that fully
+//! simulated hosts would see:
 //!
-//! - Every T it sends a report to a fixed relay in each group. A complete relay gets an encrypted datagram; a generator
-//!   queues the report and after T / 4 sends a bundle to the complete hosts in its group.
-//! - It relays the reports of complete hosts in the same way.
-//! - It sends heartbeats to its complete watchers, and answers probes.
+//! - Every T it sends a report to a fixed relay in each group. A fully simulated relay gets an encrypted datagram; a
+//!   generator queues the report and after T / 4 sends a bundle to the fully simulated hosts in its group.
+//! - It relays the reports of fully simulated hosts in the same way.
+//! - It sends heartbeats to its fully simulated watchers, and answers probes.
 //!
 //! Traffic between generators and their metadata repair are omitted. There is no packet loss and no host fails.
 
@@ -39,10 +39,10 @@ const ROUTINE_BATCHES_PER_INTERVAL: u32 = 4;
 const HEARTBEAT_PERIOD: Duration = Duration::from_millis(2_400);
 const WATCHERS_PER_HOST: usize = 3;
 
-/// Metadata records per message when the complete hosts are initialised.
+/// Metadata records per message when the fully simulated hosts are initialised.
 const RECORDS_PER_MESSAGE: usize = 100;
 
-/// Complete hosts and traffic generators. Complete hosts have the low numbers.
+/// Fully simulated hosts and traffic generators. Fully simulated hosts have the low numbers.
 #[derive(Debug)]
 pub struct HybridFleet {
     fleet: Fleet,
@@ -55,12 +55,12 @@ pub struct HybridFleet {
 struct ClusterTopology {
     interval: Duration,
     prefix_bits: u8,
-    /// The groups that have a complete host.
+    /// The groups that have a fully simulated host.
     groups: Vec<PrefixGroup>,
     group_index_by_host: BTreeMap<usize, usize>,
     ids: Vec<NodeId>,
     host_number_by_id: BTreeMap<NodeId, usize>,
-    /// The reports of complete hosts, as their relays received them.
+    /// The reports of fully simulated hosts, as their relays received them.
     received_reports: BTreeMap<NodeId, (Report, Timestamp)>,
     /// Each generator's latest report and its creation time, in order of host number.
     generated_reports: Vec<(Report, Timestamp)>,
@@ -78,7 +78,7 @@ struct TrafficGenerator {
     number: usize,
     address: SocketAddr,
     session: Session,
-    /// Its relay in each group that has a complete host.
+    /// Its relay in each group that has a fully simulated host.
     relays: Vec<usize>,
     next_report_at: Timestamp,
     next_batch_at: Option<Timestamp>,
@@ -90,7 +90,7 @@ struct TrafficGenerator {
 }
 
 impl HybridFleet {
-    /// Creates `fully_simulated_count` converged complete hosts and `generator_count` generators. `prefix_bits` is the group
+    /// Creates `fully_simulated_count` converged hosts and `generator_count` generators. `prefix_bits` is the group
     /// prefix length.
     #[must_use]
     pub fn new(
@@ -191,7 +191,8 @@ impl HybridFleet {
         }
     }
 
-    /// Gives all metadata records and first reports to the complete hosts.
+    /// Gives all metadata records and first reports to the fully simulated hosts. It also fakes each generator's
+    /// *welcome*, the handshake reply that verifies its address.
     fn preload_tables(&mut self, metadata_records: &[HostMetadata]) {
         let Some(first) = metadata_records.first() else { return };
         let sender = Sender { address: first.endpoint.socket(), session: first.session, member: None };
@@ -230,13 +231,14 @@ impl HybridFleet {
         self.fleet.world.now = end;
     }
 
-    /// Samples the ages, in T, of all entries in the tables of the complete hosts.
+    /// Samples the ages, in T, of all entries in the tables of the fully simulated hosts.
     pub fn sample_report_ages(&self, statistics: &mut HostTableStatistics) {
+        // `false`: no host is monitor-only.
         let live_ids = self.topology.ids.iter().copied().map(|id| (id, false)).collect();
         statistics.sample_host_pairs(&self.fleet, self.topology.interval, &live_ids, self.fleet.live_hosts());
     }
 
-    /// The total traffic of the complete hosts.
+    /// The total traffic of the fully simulated hosts.
     #[must_use]
     pub fn traffic(&self) -> HostTraffic {
         (0..self.topology.fully_simulated_count)
@@ -253,7 +255,7 @@ impl HybridFleet {
         self.fleet.reset_counters();
     }
 
-    /// The complete hosts.
+    /// The fully simulated hosts.
     #[must_use]
     pub fn fleet(&self) -> &Fleet {
         &self.fleet
@@ -289,7 +291,7 @@ impl HybridFleet {
     }
 }
 
-/// Sends a generator's report directly to complete relays, and queues it at the others.
+/// Sends a generator's report directly to fully simulated relays, and queues it at the others.
 fn publish_report(
     generators: &mut [TrafficGenerator],
     index: usize,
@@ -304,6 +306,8 @@ fn publish_report(
     let record = Aged { age: Age::default(), value: Record::Report(latest.clone()) };
     generators[index].next_report_at = world.now.after(world.rng.jitter(topology.interval, 5));
 
+    // A generator is its own relay in its group. Generators are numbered after the fully simulated hosts, so `None`
+    // below means that the relay is fully simulated.
     let local_group = topology.group_index_by_host.get(&number).copied();
     for group in 0..topology.groups.len() {
         let relay = if local_group == Some(group) { number } else { generators[index].relays[group] };
@@ -330,6 +334,7 @@ impl TrafficGenerator {
         }
     }
 
+    /// Sends the bundle and the heartbeats that are due. A bundle includes this generator's own report.
     fn run(&mut self, world: &mut World, topology: &ClusterTopology) {
         if self.next_batch_at.is_some_and(|deadline| deadline <= world.now) {
             self.next_batch_at = None;
@@ -457,7 +462,7 @@ impl ClusterTopology {
         }
     }
 
-    /// The complete hosts among the next three on the ring.
+    /// The fully simulated hosts among the next three on the ring.
     fn fully_simulated_watchers(&self, number: usize) -> Vec<NodeId> {
         let distance = |id: NodeId| id.as_u64().wrapping_sub(self.ids[number].as_u64()) & ((1 << 48) - 1);
         let mut nearest_successors: Vec<(u64, usize)> = self

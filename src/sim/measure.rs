@@ -32,8 +32,8 @@ pub struct HostTableStatistics {
     age_histogram: Vec<u64>,
 }
 
-/// Decides whether rows are available, as [`HostView::is_available`] does. Each host's facts are decoded once, not once
-/// per table.
+/// Decides whether rows are available, as [`HostView::is_available`] does. It keeps each host's encoded report and
+/// metadata with the result, so that they are decoded once, not once per table.
 #[derive(Debug, Default)]
 struct AvailabilityCache(BTreeMap<NodeId, (Option<Body>, Body, bool)>);
 
@@ -276,6 +276,7 @@ impl Fleet {
 
         // The hosts that started last are the last to converge.
         self.live_hosts().collect::<Vec<_>>().into_iter().rev().all(|observer| {
+            // `Some(true)` is a collector, which accepts no work and so only has to be listed as alive.
             let available_rows = self.rows(observer).1.into_iter().filter(|row| match live_hosts.get(&row.card.id) {
                 Some(true) => row.state.is_available(),
                 Some(false) => availability.is_available(row),

@@ -140,7 +140,7 @@ pub struct SimulationResults {
     pub bytes_per_second: f64,
     /// Datagrams that a host sends.
     pub datagrams_per_second: f64,
-    /// The share of a core, estimated from the datagrams.
+    /// The share of a core, estimated from twice the datagrams sent, because each is also received.
     pub cpu_percent: f64,
     /// The mean age of the metrics that hosts have of each other; null if they have none.
     pub age_mean_seconds: Option<f64>,
@@ -163,7 +163,7 @@ pub struct SimulationResults {
     pub fingerprint: String,
     /// The distribution of metric ages, in buckets of T / 10.
     pub ages: Vec<f64>,
-    /// Bytes sent per host in each step of the run.
+    /// Bytes sent per host and second in each step of the run.
     pub bytes: Vec<f64>,
     /// Seconds after the crash, and the share of pairs that still listed a crashed host as available.
     pub offered: Vec<(f64, f64)>,
@@ -312,6 +312,7 @@ impl Scenario {
         let ages = statistics.age_distribution(10);
         let age = |age: f64| (!ages.is_empty()).then_some(age * self.interval.as_secs_f64());
         let to_rate_per_host = |number: u64| number as f64 / fully_simulated_count as f64 / seconds;
+        // Every suspicion counts as false, unless hosts really crash.
         let false_suspicion_counts = if self.crashes_per_hour == 0.0 {
             simulation.cluster.false_suspicion_count().zip(false_suspicion_counts)
         } else {

@@ -24,7 +24,7 @@ const SUSPICION_CONFIRMATIONS_MAX: u32 = 2;
 /// The maximum local health multiplier, which scales all of a host's timeouts.
 const HEALTH_MULTIPLIER_MAX: u32 = 8;
 
-/// Updates per datagram, after the ping or ack header.
+/// Updates per datagram, after the 20-byte header of a ping or ack.
 const UPDATES_PER_DATAGRAM_MAX: usize = ((DATAGRAM_BYTES_MAX - ENCRYPTION_OVERHEAD_BYTES - 20) / REPORT_BYTES) as usize;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -210,11 +210,14 @@ impl SwimHost {
         }
 
         let is_newer = update.incarnation > entry.incarnation;
+        // An alive update of an alive host also wins if its load sample is newer.
         let update_supersedes_entry = match (update.state, entry.state) {
             (MemberState::Alive, _) => {
                 is_newer || entry.state == MemberState::Alive && update.created_at > entry.created_at
             }
             (MemberState::Suspect { .. }, MemberState::Alive) => update.incarnation >= entry.incarnation,
+            // A further suspicion does not replace the entry, so the timeout keeps its start. It only adds
+            // confirmations, which shorten that timeout.
             (MemberState::Suspect { .. }, MemberState::Suspect { since, confirmations }) if !is_newer => {
                 let new_confirmation_count = (update.suspected_by_mask & !entry.suspected_by_mask).count_ones();
                 if confirmations < SUSPICION_CONFIRMATIONS_MAX
