@@ -454,7 +454,8 @@ pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
         reply::HOSTS_CODE if fields.count == table::FIRST_RELEASE_FIELD_COUNT => {
             fields.read(table::FIRST_RELEASE_FIELD_COUNT, table::read_first_release_table).map(Reply::Hosts)
         }
-        // In the first release these two start with a string and a boolean; later releases start with a map.
+        // The first release sends these two as positional fields, which start with a string and a boolean. Later
+        // releases send a map, which the arms below decode.
         reply::STATUS_CODE if fields.reader.clone().text().is_ok() => {
             fields.read(first_release::STATUS_FIELD_COUNT, first_release::read_status).map(Box::new).map(Reply::Status)
         }
@@ -485,6 +486,7 @@ pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
     }
 }
 
+/// Builds a frame of this `kind`. `write` must write exactly `fields` items.
 pub(super) fn frame(fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Vec<u8> {
     encode_frame_into(Writer::default(), fields, kind, write)
 }

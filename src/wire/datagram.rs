@@ -211,6 +211,7 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
         }
         (kind::BACKFILL_REQUEST_CODE, 1) => Message::Past(BackfillMessage::Asked(reader.bytes()?.into())),
         (kind::BACKFILL_REPLY_CODE, 1) => Message::Past(BackfillMessage::Told(reader.bytes()?.into())),
+        // A replay notice is not a `Message`; `wire::notice` decodes it.
         (kind, _) if kind == kind::HIGHEST_COUNTER_NOTICE_CODE || kind > kind::HIGHEST_KNOWN_CODE => {
             return Err(DecodeError::UnknownKind);
         }

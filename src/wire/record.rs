@@ -168,6 +168,7 @@ pub(super) fn read(list: &mut Reader<'_>) -> Result<Aged<Record>, CborError> {
     let value = match kind {
         REPORT_KIND => {
             let link = if content.is_bytes() { Some(read_hash_chain_link(&mut content)?) } else { None };
+            // A report with a link carries no incarnation, so 0 stands in until the link is verified.
             let incarnation = if link.is_none() { content.uint()? } else { 0 };
             let version = Version { incarnation, sequence: content.uint()? };
 
@@ -212,12 +213,14 @@ fn read_optional_bytes<const N: usize>(content: &mut Reader<'_>) -> Result<Optio
     }
 }
 
+/// Reads the link (7 bytes) and the MAC (2) with which a report proves its origin.
 fn read_hash_chain_link(content: &mut Reader<'_>) -> Result<ChainLink, CborError> {
     let bytes: &[u8; 9] = content.bytes()?.try_into().map_err(|_| CborError::OutOfRange)?;
     let (link, mac) = bytes.split_first_chunk().ok_or(CborError::OutOfRange)?;
     Ok(ChainLink { link: *link, mac: mac.try_into().map_err(|_| CborError::OutOfRange)? })
 }
 
+/// Reads the key (32 bytes), the hash chain's first sequence number (4) and first link (7), and the signature (64).
 fn read_host_key_and_signature(content: &mut Reader<'_>) -> Result<OriginProof, CborError> {
     let bytes: &[u8; 107] = content.bytes()?.try_into().map_err(|_| CborError::OutOfRange)?;
     let mut signed = OriginProof { key: [0; 32], base: 0, anchor: [0; 7], signature: [0; 64] };

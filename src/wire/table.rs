@@ -127,7 +127,8 @@ impl EncodedRow {
         out.text(&host.software);
         out.bool(host.not_offered);
 
-        // Omit the array around each entry, so that a row is no longer than the metadata and report.
+        // Optional facts alternate number and value in one array, so that a row is no longer than the metadata and
+        // report.
         write_optional_facts(&mut out, &host.further);
         Self {
             bytes: out.into_bytes().into(),
