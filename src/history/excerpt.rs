@@ -230,8 +230,8 @@ impl History {
                     run.source == source && presence.at(run.steps.start).steps.start <= segment.steps.start;
                 let knows_better = status == Status::Up && (source == Some(id) || is_own_account || is_other_address);
                 // Two observers differ by a few steps at the ends of a real outage. A better witness therefore
-                // overrides an outage of up to 30 s only if it follows time from that witness, or lies inside the
-                // segment.
+                // overrides an outage of up to 30 s only if that witness also supplied the step before it, or if the
+                // outage lies inside the segment.
                 let is_continued = presence.at(run.steps.start.saturating_sub(1)).source == source;
                 let is_inside = segment.steps.start < run.steps.start
                     && (run.steps.end < segment.steps.end || run.steps.end == wanted.end);

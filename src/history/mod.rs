@@ -287,8 +287,8 @@ impl History {
     /// Removes the ring buffers of the hosts that have not been up for a day.
     fn expire_day(&mut self) {
         let day_start = self.step.saturating_sub(self.aggregate_count as u64 * STEPS_PER_CELL);
-        // If room is short, a host too short-lived to have cells may be fake, and expires after ten minutes. If there
-        // are also too many logs, an expired host loses its log unless it has archived readings.
+        // If room is short, a host too short-lived to have cells expires after ten minutes, because it may be fake. If
+        // there are too many logs, any expired host also loses its log, unless it has archived readings.
         let has_room = self.hosts.len() <= excerpt::FETCHED_HOSTS_MAX;
         let recent_start = self.step.saturating_sub(RECENT_SAMPLE_COUNT as u64);
         self.hosts.retain(|id, ring| {

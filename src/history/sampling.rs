@@ -134,8 +134,9 @@ impl History {
             ring.is_tracked = false;
         }
 
-        // A shutdown is always recorded. Silence is a failure only for a tracked host that has not shut down, and only
-        // if this host's own network is not in doubt.
+        // A shutdown is always recorded. Silence is a failure only if this host's own network is not in doubt, and the
+        // host is tracked and has not shut down. After this daemon's absence, the table shows every host as dead, so
+        // none is tracked at first.
         let has_failed = ring.is_tracked
             && ring.state != RecordedHostState::Left
             && self.contact.confirms_failure(self.step, was_silent);
