@@ -22,7 +22,8 @@ use crate::sensors::consumers::{BACKGROUND_WINDOW, ConsumerFinder, Measurement, 
 /// The time between measurements on a busy host. One that takes longer than this has hung.
 const BUSY_PERIOD: Duration = Duration::from_secs(30);
 
-/// The time between measurements on an idle host, where one program can replace another without changing the totals.
+/// The time between measurements on an idle host with listed consumers or hidden processes. One program can replace
+/// another there without changing the totals.
 const IDLE_PERIOD: Duration = Duration::from_secs(900);
 
 /// How long the last result stays published while measurements fail, as they do on a thrashing host.

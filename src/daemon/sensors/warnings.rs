@@ -114,7 +114,7 @@ impl Warnings {
 
         let gpu_heat = Level::of(Gpus::highest_temperature(facts).unwrap_or(0), GPU_CELSIUS)
             .max(Level::bad_if(Gpus::is_any_overheating(facts)));
-        // A single throttling event sets `is_slowed` for five minutes, so the delay must be longer than that.
+        // A single throttling event can set `is_slowed` for five minutes, so the delay must be longer than that.
         self.observe("heat.cpu", Level::bad_if(symptoms.is_slowed), 2 * OVERLOAD_DELAY, "the CPU is being throttled");
         self.observe("heat.gpu", gpu_heat, SHORTAGE_DELAY, "a GPU is too hot");
         self.observe(
@@ -127,8 +127,7 @@ impl Warnings {
         if let Some(percent) = disk_percent {
             self.observe_disks(symptoms, percent.into());
         }
-        // `last_seen_at` is the last reading that was not good. A warning outlasts it by a minute; a mere trouble does
-        // not.
+        // `last_seen_at` is the time of the last reading that was not good.
         self.troubles.retain(|_, trouble| match trouble.warning {
             Some(_) => now.since(trouble.last_seen_at) < RECOVERY_DELAY,
             None => trouble.last_seen_at == now,
