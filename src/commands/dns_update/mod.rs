@@ -245,8 +245,8 @@ fn update_dns_records(
             // A CNAME that came from a wildcard would not have failed the prerequisite.
             return Err(to_failure(DnsError::Alias { name: options.owner.to_string(), target }));
         }
-        // Records that failed the condition although they are unchanged come from a wildcard (RFC 4592). The name
-        // itself has none, so the next attempt requires that.
+        // If the prerequisite failed although the records are unchanged, they come from a wildcard (RFC 4592). The next
+        // attempt then requires that the name itself has no addresses.
         before = if latest_records == current_records { BTreeSet::new() } else { latest_records.addresses.clone() };
         previous_attempt_addresses = Some(std::mem::replace(&mut current_records, latest_records).addresses);
         attempts += 1;

@@ -196,7 +196,6 @@ fn print_next_steps(daemon_scope: DaemonScope, seeds: &[String], console: &Conso
         .unwrap_or_default();
     let fetch_table = || Client::connect(&daemon, &environment).and_then(|mut client| client.hosts()).ok();
 
-    // If seeds were given, wait for a first peer to appear in the table.
     let started = Instant::now();
     let mut latest_table = fetch_table();
     while !seeds.is_empty() && latest_table.as_ref().is_none_or(|table| table.hosts.len() < 2) {
