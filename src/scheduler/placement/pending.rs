@@ -258,7 +258,8 @@ impl PendingJobs {
         user_state.clients.insert(process, now);
         user_state.last_request_at = now;
 
-        // Other users see at most one job per core, and of that only the fraction that this user's tokens cover.
+        // Other users see at most one job per core. They see only the fraction of those jobs that this user's tokens
+        // cover, unless `admit_large_job` makes an exception.
         let placements: Vec<PlacedJobs> = placements.into_iter().collect();
         let capped_count = |placed: &PlacedJobs| f64::from(placed.count).min(job_cap_for_other_users(placed.cores));
         let mut allowed_fraction = user_state.take_job_tokens(now, placements.iter().map(capped_count).sum());

@@ -144,8 +144,8 @@ pub(super) fn order_ties<'a, K: Ord>(
             continue;
         }
 
-        // Add the hosts that this one ties by cost or by tie cost; those with stray tasks all join in the first pass.
-        // Each list resumes where the previous pass stopped.
+        // Add the hosts that are tied with this one by cost or by tie cost. Those with stray tasks all join in the
+        // first pass. Each list resumes where the previous pass stopped.
         let cost_limit = hosts[cheapest].cost.total() + tolerance;
         let tie_cost_limit = hosts[cheapest].tie_cost.unwrap_or(f64::NEG_INFINITY) + tolerance;
         while let Some(index) = by_cost

@@ -229,7 +229,7 @@ impl Expression {
             }
             Self::All(parts) | Self::Any(parts) => parts.iter().any(|part| part.could_evaluate_to(wanted_result, host)),
             Self::Not(part) => part.could_evaluate_to(!wanted_result, host),
-            // An idle host can have at most its total memory available.
+            // The available memory can rise at most to the host's total.
             Self::Compare(name, comparison @ (Comparison::Greater | Comparison::AtLeast), literal)
                 if wanted_result && name.is_field(memory_available::FIELD_NAME) =>
             {

@@ -110,8 +110,8 @@ impl Request {
         }
 
         let rank = (details.turn_unix_seconds, details.submitted_unix_micros, details.job);
-        // An interactive request arrives backdated by a *head start*, so that older daemons serve it first. This ledger
-        // orders it by `is_interactive` instead, and so restores the true time.
+        // An interactive request arrives backdated by a *head start*, so that older daemons serve it before its user's
+        // others. This ledger orders it by `is_interactive` instead, and so restores the true time.
         let head_start = if details.is_interactive() { INTERACTIVE_HEAD_START_MICROS } else { 0 };
         Self {
             user: User::Named(details.user.clone()),
