@@ -218,8 +218,8 @@ impl ReservationRequester {
             self.send_claim(client, host, claim);
         }
 
-        // Also withdraw the claims at hosts that this round did not reach, unless they are setting resources aside for
-        // it.
+        // Also cancel the claims at hosts that this round did not reach, unless they are setting resources aside for
+        // the request. It keeps its positions in their queues.
         let set_aside_host_ids: Vec<NodeId> = self.waiter.set_aside_hosts().collect();
         let was_skipped =
             |host| remaining.iter().any(|ranked| ranked.host.id == host) && !set_aside_host_ids.contains(&host);

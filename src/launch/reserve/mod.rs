@@ -419,8 +419,8 @@ impl ReservationRequester {
         mut failure: Failure,
         console: &Console,
     ) -> Result<(), Failure> {
-        // A lack of hosts is retried until the wait limit, and at most briefly by a request that may not wait.
-        // Unreachable hosts are retried only by one that may wait. Any other failure is final.
+        // A request that may wait retries if hosts are lacking or unreachable. One that may not wait retries only if
+        // they are lacking, and at most briefly. Any other failure is final.
         let lacks_hosts = !*are_hosts_unreachable && matches!(failure.exit, Exit::NoEligibleHost | Exit::Partial);
         let is_retryable = lacks_hosts || *are_hosts_unreachable && self.wait_limit != WaitLimit::None;
         self.has_seen_host_shortage |= lacks_hosts;

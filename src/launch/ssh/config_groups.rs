@@ -74,7 +74,7 @@ fn applicable_lines(lines: &[(String, String)], destination: &str) -> String {
         match keyword.as_str() {
             "host" => is_active = matches_patterns(value.split_whitespace(), destination),
             "match" => {
-                // Only `originalhost` is evaluated here. Any other condition is assumed to hold.
+                // Only a leading `originalhost` is evaluated here. Any other condition is assumed to hold.
                 let conditions = value.to_ascii_lowercase();
                 let name = destination.to_ascii_lowercase();
                 is_active = match conditions.split_whitespace().collect::<Vec<_>>()[..] {

@@ -65,7 +65,7 @@ impl<'a> PlainLogins<'a> {
                 self.unverifiable_hosts.insert(host.name.to_owned());
                 continue;
             };
-            // A file outside `directory` causes an error below, so omit it if ssh accepts unknown keys anyway.
+            // Skip a file outside `directory` if ssh accepts unknown keys anyway. It would cause an error below.
             if file.starts_with(directory) || !accepts_unknown_keys(&config.effective) {
                 let (lines, names) = additions.entry(file.clone()).or_default();
                 lines.push_str(&missing_lines);

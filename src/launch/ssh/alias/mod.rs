@@ -123,7 +123,7 @@ pub(crate) fn remove(name: Option<&HostName>, console: &Console) -> Result<Exit,
     };
 
     let drop_ins = directory.drop_in_paths();
-    // Count the aliases that stay, which is none without a name. If all of them stay, the named one is not installed.
+    // Without a name, no alias stays. If all of them stay, the named one is not installed.
     let remaining_count =
         drop_ins.iter().filter(|path| name.is_some_and(|name| **path != directory.drop_in_path(name))).count();
     if let Some(name) = name
