@@ -344,7 +344,7 @@ impl Runner {
     }
 
     /// The stalled jobs to queue again when refused logins are next retried. There are none unless the refused login
-    /// has worked before, which suggests a passing fault on the hosts.
+    /// has worked before, which suggests a temporary fault on the hosts.
     fn stalled_jobs_to_retry(&self) -> io::Result<BTreeSet<JobId>> {
         if self.stalled_retry_count >= STALLED_RETRIES_MAX
             || !LoginHistory::for_queue(&self.queue).has_refused_login_worked()

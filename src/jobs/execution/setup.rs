@@ -159,8 +159,8 @@ fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
             command.env_remove(name);
         }
     }
-    // Point the job to the supervisor's copy of the Kerberos ticket if it is detached or has a file cache. A foreground
-    // job keeps any other cache, which can outlast the copy and serve its background processes.
+    // A job that is detached or has a file cache uses the supervisor's copy of the Kerberos ticket. A foreground job
+    // keeps any other cache, which can outlast the copy and serve its background processes.
     if spec.detachment.is_some() || env::var(CACHE_VAR).is_ok_and(|cache| cache.starts_with("FILE:")) {
         command.envs(kerberos::own_cache().map(|cache| (CACHE_VAR, cache)));
     }

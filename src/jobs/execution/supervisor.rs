@@ -170,7 +170,8 @@ pub(crate) fn supervise() -> io::Result<()> {
     }
     supervisor.descendants.stop_cleanup_watchdog();
 
-    // Idle GPUs end a job without stopping its processes. If they still have its output open, it needs a new reader.
+    // A job that ends because its GPUs are idle leaves its processes running. If they still have its output open, that
+    // output needs a new reader.
     let is_output_in_use = supervisor.idle_output_limit.is_some() && supervisor.open_output_count > 0;
     match detached_job.zip(supervisor.end.as_ref()) {
         Some((job, end)) => {
@@ -358,7 +359,7 @@ impl Supervisor {
     /// Moves to the next phase if it is due.
     fn advance_phase(&mut self, now: Timestamp) {
         match self.phase {
-            // The first arm that matches wins. Here `self.end` is set once the command itself has exited.
+            // `self.end` is set once the command itself has exited.
             JobPhase::Failed { .. } if self.open_output_count == 0 && self.has_retries_left() => {
                 self.stop_processes(ProcessScope::All, Signal::SIGTERM);
             }

@@ -68,7 +68,7 @@ impl<'a> JobWatcher<'a> {
         }
 
         let progress = match self.session.store.progress(id).map_err(|error| record_failure(id, &error))? {
-            // Treat a recorded `lost` as running until a survey confirms it, because the job may be listed again.
+            // Treat a `lost` job as running until a survey confirms the loss, because the job may be listed again.
             JobProgress::Ended(Some(start), end) if end.state == JobState::Lost => JobProgress::Started(start),
             progress @ JobProgress::Ended(..) => {
                 self.unfinished_ids.remove(&id);

@@ -76,7 +76,6 @@ pub(crate) struct SubmissionDetails {
 
 /// The id that a rerun of `id` gets. A record can be created only once, so no job is rerun twice.
 pub(crate) fn rerun_id(id: JobId) -> JobId {
-    // The multiplication and shift only scramble the id.
     JobId::from_random((id.as_u64() + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 8)
 }
 

@@ -239,7 +239,7 @@ impl<'a> Pool<'a> {
             (JobOutcome::Disconnected, _) if worker.joined_at.is_some() => {
                 self.handle_lost_worker(&worker, LossReason::Disconnected)
             }
-            // The host declined the worker, or it was being withdrawn. Neither is a failure.
+            // A worker that was declined or withdrawn has not failed.
             (JobOutcome::Ended(JobEnd::Declined(reason)), None) | (_, Some(reason)) => {
                 if matches!(reason, WorkerStopReason::Console | WorkerStopReason::Drained) {
                     self.start_policy.take_step(now, host, NextStep::CheckOtherHosts(HOST_DELAY_AFTER_WITHDRAWAL));
