@@ -112,7 +112,7 @@ impl Readings {
     /// Stores a value that was read at `now`.
     pub fn update(&mut self, now: Timestamp, value: MetricValue) {
         match value {
-            // The table's container comes from `Limits`, so it is kept.
+            // Keep the mount table's container, which comes from `Limits`.
             MetricValue::Mounts(mounts) => self.mounts = mounts.with_container(self.mounts.container.take()),
             MetricValue::Load { average, runnable } => {
                 self.load = average;

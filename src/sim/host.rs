@@ -418,8 +418,8 @@ impl SimHost {
         }
     }
 
-    /// Decodes the extra data as a newer version would. Relayed records are stored. Of those that come from their own
-    /// host, only the ones of the unknown kind are counted.
+    /// Decodes the extra data as a newer version would, and stores that of relayed records. A record that comes
+    /// directly from its own host is only counted, and only if its kind is unknown.
     fn record_newer_version_data(&mut self, now: Timestamp, from: SocketAddr, bytes: &[u8]) {
         // Use a copy of the session state, because a datagram can be decrypted only once.
         let Some(mut session) = self.daemon.as_ref().map(|daemon| daemon.session().clone()) else { return };
