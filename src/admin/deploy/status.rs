@@ -36,8 +36,9 @@ fn describe_peers(count: u32, is_isolated: bool) -> String {
     }
 }
 
-/// Prints the status table. A host is *isolated* if its daemon answers but sees no peers, *down* if its daemon does not
-/// answer, and *unknown* if the request to it failed. The first matching rule gives the exit code:
+/// Prints the status table. A host is *isolated* if its daemon sees no peers although the network has other hosts,
+/// *down* if its daemon does not answer, and *unknown* if the request to it failed. The first matching rule gives the
+/// exit code:
 ///
 /// - All are up: `Success`.
 /// - All are up or isolated: `Partial`.
