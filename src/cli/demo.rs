@@ -96,8 +96,8 @@ pub(crate) fn reject_unusable_demo(daemon: &DaemonSelector) -> Result<(), Failur
 /// Whether `daemon` belongs to a demo that has ended or is another user's.
 pub(crate) fn is_unusable(daemon: &DaemonSelector) -> bool {
     let DaemonSelector::At(DaemonLocation::Socket(socket)) = daemon else { return false };
-    // A demo's sockets are in `DEMO_DIRECTORY/peermon/`. Once the demo has removed its files, only that directory's
-    // name in the path identifies it.
+    // A demo's sockets are in the subdirectory `peermon` of its directory. Once the demo has removed its files, only
+    // its directory's name in the path identifies it.
     let directory_name = socket.ancestors().nth(2).and_then(Path::file_name).unwrap_or_default();
     let has_ended = directory_name.to_string_lossy().starts_with(DIRECTORY_PREFIX) && !socket.exists();
     (has_ended || is_demo(daemon)) && own_directory(daemon).is_none()

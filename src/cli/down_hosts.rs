@@ -50,7 +50,7 @@ pub(crate) fn fetch_expired_hosts(settings: &LoadedSettings, daemon: &DaemonSele
 /// A row for each host that the history records as down. A host that was sampled within the last day is dated by its
 /// last event, and keeps its last readings if the daemon has them. An older one has only a name, a state and an age.
 pub(crate) fn request_expired_hosts(client: &mut Client) -> Result<Vec<HostView>, ClientError> {
-    // `Then(0)` asks for the present state of every host in the history.
+    // `Then(0)` asks for the present state, which includes the hosts that went down in the last four days.
     let mut history = client.history(&HistoryQuery::Then(0))?;
     history.hosts.retain(|host| matches!(&*host.state, "dead" | "left" | "suspected"));
     if history.hosts.is_empty() {

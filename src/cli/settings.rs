@@ -285,8 +285,7 @@ fn no_daemon_hint(daemon: &DaemonSelector) -> String {
 
     let environment = Environment::of_process();
     // `deployed_port` is the client port of the user's `peermon net up` network. If the command used another port,
-    // suggest that network, unless a demo is running. Also mention an installed daemon that belongs at the default
-    // port.
+    // suggest that network, unless a demo is running. If it used the default port, also mention any installed daemon.
     match (daemon, deployment::client_port(&environment)) {
         (DaemonSelector::OfPort(port), Some(deployed_port)) if *port == deployed_port => {
             DEPLOYED_DAEMON_HINT.to_owned()

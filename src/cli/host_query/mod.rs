@@ -75,9 +75,9 @@ impl HostQuery {
     }
 
     /// A request for a login. The `balanced` policy orders the hosts that are *tied* for the lowest cost mainly by
-    /// their users per CPU. For a login, a host that misses this tie only by a few running tasks (*stray load*) joins
-    /// it, and each such task counts as one more user. The user starts to compute only later, so a little present load
-    /// matters less.
+    /// their users per CPU. For a login, a host also joins this tie if it misses it only by *stray load*: up to half a
+    /// task per CPU more than the best host has. Each such task counts as one more user. The user starts to compute
+    /// only later, when those tasks may have ended.
     pub fn for_login(flags: &ChooseArgs, client: &ClientArgs, console: &Console) -> Result<Self, Failure> {
         let mut query = Self::from_args(flags, client, console)?;
         query.criteria.counts_stray_load = true;

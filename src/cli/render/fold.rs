@@ -124,7 +124,7 @@ fn compress_names_with_prefix(prefix: &str, names: &[NumberedName<'_>]) -> Vec<S
 
     let folded_parts = numbers_by_width.into_iter().map(|(width, numbers)| {
         let ranges = format_ranges(&numbers, width);
-        // A prefix ends in a digit only if the number exceeds `NUMBER_SUFFIX_DIGITS_MAX`, and Slurm then needs
+        // A prefix ends in a digit only if the number has more than `NUMBER_SUFFIX_DIGITS_MAX` digits. Slurm then needs
         // brackets.
         let can_omit_brackets = !prefix.ends_with(is_digit);
         if numbers.len() == 1 && can_omit_brackets {

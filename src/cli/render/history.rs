@@ -46,8 +46,8 @@ fn rounded_mean(values: &[u64]) -> Option<u64> {
     (values.iter().sum::<u64>() + count / 2).checked_div(count)
 }
 
-/// The reason of an event. When a host goes down, the history stores its `seat=` label in that field. The label is no
-/// reason, so it appears only in JSON.
+/// The reason of an event. When a host goes down, the history stores its `seat=` label in that field. The label is not
+/// a reason, so it appears only in JSON.
 #[must_use]
 pub fn displayed_reason(event: &LabEvent) -> &str {
     if event.what != "drained" && event.reason.starts_with("seat=") { "" } else { &event.reason }
