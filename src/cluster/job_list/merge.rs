@@ -84,8 +84,8 @@ impl JobListBuilder {
         let mut jobs: Vec<(UserKey, JobSummary)> =
             self.job_owners.iter().copied().zip(self.list.jobs.drain(..)).collect();
         self.list.hides_names = jobs.iter().any(|(user, job)| user.is_some() && job.user.is_none());
-        // Running jobs come first, then the oldest. Ages are whole seconds, so among equal ones a job that waits behind
-        // earlier jobs goes last, and the others keep their host's order.
+        // Sort running jobs before the others, and each part oldest first. Ages are whole seconds. Among equal ages, a
+        // job that waits behind earlier jobs goes last, and the others keep their host's order.
         jobs.sort_by_key(|(_, job)| {
             (job.state != JobState::Running, Reverse(job.age_seconds), job.reason == Some(WaitReason::EarlierJobs))
         });

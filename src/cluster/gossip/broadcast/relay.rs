@@ -462,7 +462,7 @@ impl Relay {
             return;
         }
 
-        // A report of a host that is not under suspicion refutes nothing, and so carries only its load.
+        // If no suspicion of a host is stored, not even a refuted one, its report cannot be a refutation.
         let is_load_report = |record_ref: &RecordRef| {
             record_ref.is_report() && cx.roster.get(record_ref.id).is_some_and(|host| host.suspicion.is_none())
         };
@@ -583,8 +583,9 @@ impl BroadcastContext<'_> {
         }
     }
 
-    /// Sends each member of our group the queued records that are addressed to it: those whose prefix length it shares
-    /// with this host. A host is not sent records about itself, except a suspicion, which it must refute.
+    /// Sends each member of our group the queued records that are addressed to it. A record that is queued with a
+    /// prefix length goes to the hosts whose ids share that many leading bits with ours. A host is not sent records
+    /// about itself, except a suspicion, which it must refute.
     fn send_batches_to_group(&mut self, cx: &GossipContext, urgency: Urgency, queue: &[(u8, Vec<Aged<Record>>)]) {
         let Some(shortest_prefix) = queue.iter().map(|(prefix_bits, _)| *prefix_bits).min() else { return };
         let group = groups::group_members(&cx.live_set.live_ids, cx.local_id, shortest_prefix);

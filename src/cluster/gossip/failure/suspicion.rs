@@ -189,7 +189,7 @@ impl SuspicionChecks {
     pub fn record_local_suspicion(&mut self, cx: &GossipContext, id: NodeId) {
         let check = self.checks.entry(id).or_insert_with(|| SuspicionCheck::new(cx.now, cx.now));
         check.accuser_notified_flags.insert(cx.local_id, false);
-        // This check sends no pings, because our own probes have just failed.
+        // This check sends no pings. Our own suspicion usually follows a probe that has just failed.
         check.pings_sent = PINGS_PER_CHECK;
         self.update_deadline();
     }

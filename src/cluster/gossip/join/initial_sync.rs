@@ -120,14 +120,13 @@ impl InitialSync {
     }
 
     /// Whether a metadata record need not be relayed. That is so if we first saw its host's session (one run of its
-    /// daemon) before our initial sync ended, and the record is the one with which that session began. In a
-    /// cluster-wide start, peers fetch such a record in their own syncs.
+    /// daemon) before our initial sync ended, and the record already existed when we saw the session. In a cluster-wide
+    /// start, peers fetch such a record in their own syncs.
     pub fn arrived_during_initial_sync(&self, cx: &GossipContext, record_ref: &RecordRef) -> bool {
         let sync_end_time = if self.is_joining() { cx.now } else { self.ended_at };
         let Some(host) = cx.roster.get(record_ref.id).filter(|host| host.session_first_seen() < sync_end_time) else {
             return false;
         };
-        // Metadata that was created after we first saw the session is an update, and must be relayed.
         let first_metadata_of_session =
             host.metadata.as_ref().filter(|metadata| metadata.created_at <= host.session_first_seen());
         record_ref.is_metadata()

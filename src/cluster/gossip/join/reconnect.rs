@@ -138,11 +138,11 @@ impl Reconnector {
                     cx.now.after(delay)
                 }
                 Some(_) => {
-                    // It is our turn, but the rate limit is reached. This host and the rest stay overdue.
+                    // It is our turn, but the rate limit is reached. The remaining hosts stay overdue.
                     resume_at = Some(self.rate_limit.next_token_time());
                     break;
                 }
-                // Other peers retry this host.
+                // Other peers retry the absent host.
                 None => next_assignment_check(cx.now, delay),
             };
 

@@ -218,8 +218,8 @@ impl Node {
                 }
             }
             Effect::SendReport(mut witnesses) => {
-                // The peers that monitor us get the report too. If they missed it and we then crashed, it could refute
-                // their correct suspicion.
+                // The peers that monitor us get the report too. If they missed it and we then crashed, the report could
+                // refute their correct suspicion.
                 witnesses.extend(self.components.failure_detector.watchers());
                 witnesses.sort_unstable();
                 witnesses.dedup();

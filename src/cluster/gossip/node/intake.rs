@@ -236,8 +236,9 @@ impl Node {
             components.record_verifier.verify_record(cx, source, created_at, record)
         });
 
-        // A suspicion is doubtful if its accuser is far from the suspect in id order, or several reports behind. If we
-        // monitor the suspect, we drop such a suspicion and probe the suspect ourselves.
+        // A suspicion is doubtful if its accuser is not known to follow the suspect closely in id order, or is more
+        // than four reports behind. If we monitor the suspect as a neighbour in that order, we drop such a suspicion
+        // and probe the suspect ourselves.
         if matches!(authenticity, Authenticity::FromNonNeighbour | Authenticity::Stale) {
             let is_probing = self.probe_if_watched_neighbour(now, id);
             if is_probing {

@@ -221,7 +221,7 @@ impl Host {
         }
     }
 
-    /// When the entry is removed: a fixed time after its newest record, which is shorter without metadata. A report
+    /// When the entry is removed: a fixed time after its newest record. That time is shorter without metadata. A report
     /// counts as at most `dead_age` old on arrival, since a greater age must be false.
     pub fn expires_at(&self, expiry: ExpiryThresholds) -> Timestamp {
         let departed_at = self.departure.as_ref().map(|stored| stored.created_at);

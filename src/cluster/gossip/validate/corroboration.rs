@@ -190,7 +190,7 @@ impl HostVerifier {
                     },
                 );
             } else if timers.is_handshake_started {
-                // The rate limit is reached, so this host gets no further retry before its timeout.
+                // The rate limit is reached, so the handshake is not retried before its timeout.
                 self.insert(id, VerificationTimers { next_step_at: timers.expires_at, ..timers });
             } else {
                 // A host that has had no handshake keeps its place until the rate limit allows one.

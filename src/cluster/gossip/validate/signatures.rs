@@ -182,8 +182,8 @@ impl RecordVerifier {
             return Authenticity::MetadataMismatch;
         };
 
-        // On the wire, the link replaces the incarnation (the leading part of the version). A valid link implies that
-        // of the metadata.
+        // On the wire, the link replaces the incarnation (the leading part of the version). A valid link shows that the
+        // report has the metadata's incarnation.
         report.version.incarnation = metadata.version.incarnation;
         // Reject before advancing the chain, because the next copy may be valid.
         if has_inflated_age(report) {
