@@ -64,6 +64,7 @@ pub(crate) fn build_criteria(
     let mut exclude = files.exclude.clone().unwrap_or_default();
     exclude.extend(HostList::flatten(&flags.exclude));
     Ok(SelectionCriteria {
+        // The CPU's clock does not matter for work on GPUs.
         prefers_faster_hosts: flags.gpu.is_none(),
         filters: build_filters(flags),
         exclude,

@@ -54,7 +54,7 @@ impl Timeline<'_> {
 }
 
 impl History {
-    /// The first step that the ring buffers hold.
+    /// The first step that the ring buffers hold. They keep `aggregate_count` finished cells before the current one.
     pub(super) fn day_start(&self) -> u64 {
         (self.step / STEPS_PER_CELL).saturating_sub(self.aggregate_count as u64) * STEPS_PER_CELL
     }
@@ -67,6 +67,8 @@ impl History {
         })
     }
 
+    /// Whether `step` is read from the archive. The newest archived hour overlaps the rings, which are finer and so
+    /// answer for as long as they hold the step.
     fn is_archived(&self, step: u64) -> bool {
         step < self.day_start() && step / STEPS_PER_HOUR < self.archive.end_hour
     }
@@ -97,6 +99,7 @@ impl History {
         let Some(log) = self.logs.get(&id) else { return };
         let known_steps = |part: &Steps, width| log.presence.count(slot_around(part.start, width), Status::Up);
 
+        // A step that both the archive and the rings hold is added to both.
         for part in divide(overlap(steps, &(0..self.archive.end_hour * STEPS_PER_HOUR)), STEPS_PER_HOUR) {
             let hour = part.start / STEPS_PER_HOUR;
             let known = self.archive.cell(id, hour, known_steps(&part, STEPS_PER_HOUR));
@@ -136,13 +139,17 @@ impl History {
         timelines
     }
 
-    /// Archives the hours that start a day or more before `target_step`.
+    /// Archives the hours that start a day or more before `target_step`. Call it before the rings advance to that step
+    /// and drop the first cells of those hours.
     pub(super) fn archive_expiring_hours(&mut self, target_step: u64) {
+        // The end is exclusive: in hour 100, hour 76 began at least a day ago, so `end_hour` is 77.
         let end_hour = (target_step / STEPS_PER_HOUR + 1).saturating_sub(DAY_HOURS.into());
         if !self.archive.is_enabled() || end_hour <= self.archive.end_hour {
             return;
         }
 
+        // Copy only the hours that the rings hold, up to and including that of their latest step. After a long gap,
+        // such as a suspend, the hours from there to `end_hour` stay empty.
         let first_hour = self.archive.end_hour.max(self.day_start() / STEPS_PER_HOUR);
         for hour in first_hour..end_hour.min(self.step / STEPS_PER_HOUR + 1) {
             let steps = slot_around(hour * STEPS_PER_HOUR, STEPS_PER_HOUR);

@@ -16,7 +16,8 @@ use crate::os::net::addresses;
 const GLOO_INTERFACE_VAR: &str = "GLOO_SOCKET_IFNAME";
 const NCCL_INTERFACE_VAR: &str = "NCCL_SOCKET_IFNAME";
 
-/// The variables that the caller knows. torchrun reads the default of each option from `PET_OPTION`.
+/// The variables for `rank` that the caller can set before the job starts. torchrun reads the default of each option
+/// from a `PET_` variable, such as `PET_NNODES` for `--nnodes`.
 pub(super) fn variables(hosts: &[HostView], rank: usize, gpus: Option<usize>) -> Vec<(OsString, OsString)> {
     let names: Vec<&str> = hosts.iter().map(|host| host.name.as_str()).collect();
     let mut variables = vec![
@@ -43,7 +44,8 @@ pub(super) fn reserve_port(address: IpAddr) -> io::Result<(TcpListener, u16)> {
     Ok((listener, port))
 }
 
-/// Completes the address of rank 0, and copies it to torchrun's variables.
+/// Sets `MASTER_PORT`, the port of rank 0, and copies it and `MASTER_ADDR` to torchrun's variables. Any of these that
+/// `command` already sets keeps its value.
 pub(super) fn set_master_port_env(command: &mut Command, port: u16) {
     if command_env_value(command, "MASTER_PORT").is_none() {
         command.env("MASTER_PORT", port.to_string());

@@ -41,7 +41,8 @@ pub enum ClaimAnswer {
     Given(u32),
     /// The resources are busy. The value is the number of requests ahead in the queue.
     NotNow(u32),
-    /// The host made no reservation; the client may use whatever is free.
+    /// The host reserves nothing, and the client may start without a reservation. A client also assumes this answer if
+    /// its daemon is too old to know claims.
     Open,
 }
 

@@ -191,7 +191,8 @@ impl Readings {
     /// The facts to report at `now`.
     #[must_use]
     pub fn to_facts(&self, now: Timestamp) -> HostFacts {
-        // Without the limits, a container's share of the machine is unknown.
+        // The cgroup's limits cap the cores and memory. While the limits are unknown, so are these values, because a
+        // container might have only a part of the machine.
         let resources_within_limits = self.limits.map(|limits| {
             let (total, available) = apply_limits(self.memory, &limits);
             (self.cores.map(|cores| cores.min(limits.cores.unwrap_or(cores)).max(1)), total, available)
@@ -227,7 +228,8 @@ impl Readings {
         }
         if let Some(users) = &self.users {
             let user_count = u32::try_from(users.names.len()).unwrap_or(u32::MAX);
-            // The host's console policy clears `should_avoid_host` later, unless it asks for avoidance.
+            // Set `should_avoid_host` for now. It matters only while the console is in use, and the host's console
+            // policy may clear it before the facts are published.
             let presence =
                 UserPresence { users: user_count, console: users.is_console_in_use, should_avoid_host: true };
             presence.add_to_facts(&mut facts, &users.names);

@@ -63,6 +63,8 @@ pub(crate) fn check_dropped_datagrams(input: &DoctorInput) -> Finding {
         .filter(|socket| is_gossip_socket(socket))
         .map(|socket| socket.dropped_datagrams)
         .sum();
+    // `/proc` and the daemon count the same drops, so take the larger count. The daemon's can lag, because the kernel
+    // delivers it with later datagrams.
     let dropped_count = dropped_count.max(running_daemon.status.kernel_drops);
 
     evaluate_dropped_datagrams(
@@ -153,6 +155,7 @@ pub(crate) fn check_metrics(input: &DoctorInput) -> Finding {
     let blocked_reads =
         running_daemon.and_then(|running_daemon| running_daemon.describe_blocked_reads_under(&proc_dir));
     let proc_dir_for_thread = proc_dir.clone();
+    // Read a custom directory through its descriptor, so that it is the one that was checked above.
     let take_sample = move || match &proc_dir_handle {
         Some(proc_dir_handle) => {
             sensors::sample(Path::new(&format!("/proc/self/fd/{}", proc_dir_handle.as_raw_fd())), systemd_slice)
@@ -182,6 +185,7 @@ pub(crate) fn check_metrics(input: &DoctorInput) -> Finding {
         sample.load.load1_hundredths = Some(load);
     }
 
+    // Whether the cores and the memory are configured. Such values may differ from those in `/proc`.
     let configured_properties = checkup.map(|checkup| checkup.given).unwrap_or_default();
     evaluate_metrics(
         &sample,

@@ -52,6 +52,8 @@ fn has_only_private_daemon() -> bool {
 
 /// Joins the network and reloads the daemon.
 pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
+    // Root configures the system daemon, unless it gives `--user` or runs only a private daemon. Any other user
+    // configures a private one.
     let scope = if args.user || privileges::current_uid() != 0 || has_only_private_daemon() {
         DaemonScope::User
     } else {
@@ -214,7 +216,8 @@ impl LocalDaemonConfig {
         debug_assert!(keyring.has_secret_key());
 
         let mut seeds: Vec<String> = ticket.machines.iter().map(ToString::to_string).collect();
-        // If the inviter was reached at an address that it does not advertise, prefer that address.
+        // The ticket lists the inviter first, at its advertised address. If this host reached it at another address,
+        // put that one first, because it is known to work from here.
         if let Some(first) = ticket.machines.first()
             && first.ip().to_canonical() != peer_address.ip().to_canonical()
         {

@@ -94,7 +94,8 @@ pub(crate) struct Listing {
     /// The typed filter. It has no effect while it is invalid.
     pub search: String,
     pub search_error: Option<String>,
-    /// For each host, whether the typed filter selects all of its GPUs.
+    /// For each host, whether the typed filter matches the host itself. The GPU view then lists all its GPUs, and
+    /// otherwise only those whose state or user matches.
     host_match_flags: Vec<bool>,
     /// The indices of all hosts in name order.
     host_indices_by_name: Vec<usize>,
@@ -298,6 +299,7 @@ impl Listing {
 
     fn find_row(&self, anchor: Option<&Anchor>) -> Option<usize> {
         let Anchor { host, offset } = anchor?;
+        // If the host has fewer rows than before, this is its last one.
         self.row_indices_of_host(host).take(offset + 1).last()
     }
 
@@ -355,6 +357,7 @@ impl Listing {
         let host_match_flags = if selects_single_gpus {
             Ok(search::match_hosts_to_text(&text, hosts))
         } else {
+            // `true` lets the filter match user names too.
             search::match_hosts_to_search(&self.search, &self.table, true)
         };
         self.search_error = host_match_flags.as_ref().err().cloned();

@@ -63,6 +63,8 @@ impl LaunchProcess {
         Some(match report {
             Some(LaunchReport::Ready) => LaunchResult::Ready,
             Some(LaunchReport::Blocked(obstacle)) => LaunchResult::Blocked(obstacle),
+            // A launch that has started its job leaves no report either. The runner recognises that case from the job's
+            // files, and ignores this result.
             None => {
                 let cause = format!("its launch keeps failing ({status}); see {}", self.messages.display());
                 LaunchResult::Crashed(Obstacle::new(cause))
@@ -70,7 +72,8 @@ impl LaunchProcess {
         })
     }
 
-    /// Stops the process, unless its job has started. The child must still be reaped.
+    /// Closes the process's standard input, which makes it give up unless its job has started. The child must still be
+    /// reaped.
     pub fn stop(mut self) -> Child {
         self.child.stdin = None;
         self.child

@@ -94,6 +94,7 @@ pub(super) fn take_over_reservation(
     if reply.answer.is_none() {
         warn("the host runs an older daemon; the resources are reserved only briefly");
     }
+    // If the grant has expired, the daemon may hold other GPUs in its place. The holder must renew those.
     if let Some((held_gpu_mask, devices)) = &gpus {
         if *held_gpu_mask != ticket.devices {
             warn(&format!("the reservation expired during the login; using {devices} instead"));
@@ -206,7 +207,9 @@ fn try_hold_reservation(ticket: &ReservationTicket) -> Result<InitialHoldResult,
         Some(HoldReservationAnswer::Held { devices, .. }) => devices,
         Some(HoldReservationAnswer::NotReady) => return Err(TakeoverError::NoSample),
         Some(HoldReservationAnswer::Unavailable) => return Err(TakeoverError::Expired),
+        // Another daemon made the grant. Treat that one as not answering, which is a temporary error.
         Some(HoldReservationAnswer::WrongDaemon) => return Err(FindDaemonError::NoResponse.into()),
+        // The daemon is too old to hold the reservation, so use the GPUs of the original grant.
         None => ticket.devices,
     };
 

@@ -90,16 +90,17 @@ impl TicketCopy {
     pub(super) fn update_links(&self, has_expired: bool) {
         let runtime_directory = runtime_directory();
 
-        // Remove an expired copy's link in /tmp only if it would lock out a new login, which has a file cache and a runtime
-        // directory. Otherwise keep it, because the job may run `kinit`. A file cache without a runtime directory may
-        // be a leftover.
+        // Remove the link in /tmp only if the copy has expired and the user seems to be logged in, with both a file
+        // cache there and a runtime directory; a file cache alone may be a leftover. The link could make that login's
+        // cache unusable. Otherwise keep it, because the job may run `kinit`.
         if has_expired && is_own_directory(Path::new(&runtime_directory)) && has_file_cache(LINK_DIRECTORY) {
             self.remove_directory(LINK_DIRECTORY);
         } else {
             let _ = self.create_link(LINK_DIRECTORY);
         }
 
-        // A login may keep its own cache here, which an expired copy would hide.
+        // Keep the second link only while the copy is valid and no login has a file cache in the runtime directory,
+        // because the link could hide such a cache.
         if has_expired || has_file_cache(&runtime_directory) {
             self.remove_directory(&runtime_directory);
         } else {

@@ -61,7 +61,8 @@ pub(super) fn set_users(hosts: &mut [RankedHost<'_>]) {
     }
 }
 
-/// The lower quartile of the users per CPU.
+/// The lower quartile of the users per CPU. Taken over the hosts that are tied for best, it is the `users_per_cpu_min`
+/// of `after_login`.
 pub(super) fn lower_quartile<'a>(hosts: impl Iterator<Item = &'a RankedHost<'a>>) -> u32 {
     let mut users: Vec<u32> = hosts.map(|ranked| ranked.users_per_cpu).collect();
     users.sort_unstable();
@@ -78,6 +79,7 @@ pub(super) fn after_login(ranked: &RankedHost<'_>, users_per_cpu_min: u32, rng: 
     let users = ranked.users_per_cpu.saturating_mul(cpus);
     let pending = ranked.host.pending_hundredths.saturating_mul(USER / 100);
 
+    // `users` and `pending` are totals for the host, in thousandths. Round their sum to the nearest whole core.
     let cores_in_use = users.saturating_add(pending).saturating_add(USER / 2) / USER;
     let is_full = cores_in_use >= physical_core_count(ranked.host, ranked.cores);
     // A full host's clock is ignored. Its extra half user favours the larger of such hosts.

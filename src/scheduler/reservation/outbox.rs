@@ -25,7 +25,8 @@ pub(super) struct ClaimOutbox {
 #[derive(Clone, Debug, Default)]
 struct Backlog {
     claims: VecDeque<OutgoingClaim>,
-    /// When the datagrams so far would have been sent at the sustained rate.
+    /// When the datagrams so far would have been sent at the sustained rate. Sending pauses while this is more than
+    /// `BURST_DURATION` ahead, so after a quiet time about 100 datagrams leave at once, and then one every 10 ms.
     virtual_finish_time: Timestamp,
 }
 
@@ -50,6 +51,7 @@ impl ClaimOutbox {
                 backlog.virtual_finish_time = backlog.virtual_finish_time.max(now).after(SEND_INTERVAL);
                 messages.push((*host, message));
             }
+            // Keep an empty backlog until its finish time, or the host would get a whole new burst too early.
             !backlog.claims.is_empty() || now < backlog.virtual_finish_time
         });
     }
@@ -65,6 +67,8 @@ impl Backlog {
         self.virtual_finish_time.before(BURST_DURATION)
     }
 
+    /// Takes the next datagram. A claim without details, from an older client or for an older host, travels alone.
+    /// Consecutive claims with details share a datagram.
     fn take_message(&mut self) -> Option<Message> {
         if self.claims.front()?.details.is_none() {
             return self.claims.pop_front().map(|outgoing| Message::Claim(outgoing.claim));

@@ -50,7 +50,8 @@ pub(super) struct ResidentMemory {
     pub anonymous_kib: u64,
     pub shared_kib: u64,
     pub file_kib: u64,
-    /// The most anonymous memory that it may have had.
+    /// An estimate of the most anonymous memory that it has had: its peak resident size, minus its current file and
+    /// shared pages.
     pub peak_kib: u64,
     /// The size of its executable's code.
     pub code_kib: u64,
@@ -100,6 +101,7 @@ impl Scan {
             processes.retain(|pid, _| members.contains(pid));
         }
 
+        // The processes and the memory total must cover the same thing: both the container, or both the whole machine.
         let matches_totals = if container.is_some() { container_memory.is_some() } else { sees_whole_machine };
         Ok(Self {
             taken_at,
@@ -185,6 +187,7 @@ fn read_status(dir: &Path) -> Option<ResidentMemory> {
 fn read_statm(dir: &Path) -> Option<ResidentMemory> {
     let statm = read_line(&dir.join("statm"))?;
     let pages = |index: usize| statm.split_ascii_whitespace().nth(index)?.parse::<u64>().ok();
+    // Field 1 counts all resident pages, and field 2 those of files and shared memory.
     let anonymous_kib = pages(1)?.saturating_sub(pages(2)?).checked_mul(sysconf::page_bytes() >> 10)?;
     Some(ResidentMemory { anonymous_kib, peak_kib: anonymous_kib, ..ResidentMemory::default() })
 }

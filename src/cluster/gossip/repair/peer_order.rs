@@ -19,6 +19,7 @@ impl PeerOrder {
     /// Removes departed members and inserts new ones at random positions. `live_ids` must be sorted.
     fn update_members(&mut self, live_ids: &[NodeId], local_id: NodeId, rng: &mut SeededRng) {
         self.shuffled_peers.retain(|id| *id != local_id && live_ids.binary_search(id).is_ok());
+        // `live_ids` includes this host, so no member is new if the list is only one shorter.
         if self.shuffled_peers.len() + 1 >= live_ids.len() {
             return;
         }
@@ -33,7 +34,8 @@ impl PeerOrder {
         }
     }
 
-    /// Picks one of our relays or the next responsive member.
+    /// Picks one of our relays, the peers that pass our broadcasts on to their groups. If `preferred_peer` offers none,
+    /// picks the next responsive member of the shuffled list.
     pub fn next_peer(
         &mut self,
         cx: &GossipContext,

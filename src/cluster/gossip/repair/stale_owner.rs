@@ -24,7 +24,9 @@ pub(crate) struct StaleRecordNotifier {
 }
 
 impl StaleRecordNotifier {
-    /// Notifies the owner of `record_ref` that we hold `version`.
+    /// Tells the owner of `record_ref`, at most once a second, to supersede `version`. That is the version stored here
+    /// or, if the owner sent different content under the stored version, the next one: a host ignores a `YourVersion`
+    /// that is not above its own.
     pub fn notify_record_owner(
         &mut self,
         cx: &GossipContext,
@@ -47,11 +49,13 @@ impl StaleRecordNotifier {
         }
         self.notified_at.insert(record_ref.id, cx.now);
 
-        // If the stored metadata is what outdates the record, send that metadata itself. `YourVersion` is compared with
-        // report versions, which are counted separately.
+        // If the stored metadata is what outdates the record, send that metadata itself, because the owner compares
+        // `YourVersion` with its report version, which is counted separately. `next` covers different content under the
+        // same version.
         let is_metadata_conflict =
             record_ref.is_metadata() && version <= host.metadata_version().next().unwrap_or(Version::MAX);
-        // The stored metadata record may be outdated or forged, so reply to the actual sender.
+        // Reply to the address and session that sent the record, because the stored metadata may be outdated or forged.
+        // `reply_destination` treats the sender as a member only if its session matches the stored one.
         let destination = Destination::Stranger { address: sender.address, session: sender.session };
         let destination = if sender.member == Some(record_ref.id) { cx.reply_destination(sender) } else { destination };
         if is_metadata_conflict {

@@ -21,8 +21,11 @@ const TASKS_PER_NODE: &str = "--ntasks-per-node --tasks-per-node";
 type Convert = fn(&str, &[Request]) -> Option<String>;
 
 enum Rule {
+    /// Becomes the row's option, with a converted value.
     Value(Convert),
+    /// Becomes the row's option, without a value.
     Flag,
+    /// Becomes `-n HOSTS`, or nothing for a single host.
     HostCount,
     /// Advice, except for the listed values, which describe peermon's default.
     Advice(&'static str, &'static [&'static str]),
@@ -102,6 +105,8 @@ impl Request {
     /// Whether the `given` options of `peermon run` override this one, as those of sbatch would.
     pub fn is_covered_by(&self, given: &[Self]) -> bool {
         let Some((_, names, _)) = self.row() else { return false };
+        // A row may name a variable instead of options. `--env` then covers it; its value here is only the variable's
+        // name.
         given.iter().any(|option| option.is_one_of(names) || option.name == "--env" && option.value == *names)
     }
 
@@ -187,6 +192,7 @@ pub(super) fn parse_pbs(words: &[String]) -> Vec<Request> {
         }
 
         for list in request.value.split(',') {
+            // Colons separate resources, except in a time such as `walltime=1:00:00`.
             for resource in list.split(|char| char == ':' && !list.starts_with("walltime")) {
                 let (name, value) = resource.split_once('=').unwrap_or((resource, ""));
                 let words = vec!["-l".to_owned(), resource.to_owned()];

@@ -27,6 +27,8 @@ pub(super) struct Sample {
 
 impl Sample {
     pub fn take(processes: &[Stat]) -> Self {
+        // The time of a process that has ended passes to the one that reaps it. That is either another of the job's
+        // processes, which shows it in `cutime` and `cstime`, or this process, which finds it in `reaped_usage`.
         let ticks: u64 = processes
             .iter()
             .map(|stat| (stat.utime + stat.stime).saturating_add_signed(stat.cutime + stat.cstime))

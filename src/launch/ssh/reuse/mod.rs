@@ -58,7 +58,8 @@ impl PooledConnection {
 pub(crate) struct ConnectionReuse {
     /// False after an idle connection has failed, because the others are probably dead too.
     pub should_reuse_idle_connections: bool,
-    /// `[ssh] names` decides whether the agent is forwarded to some hosts.
+    /// Whether `[ssh] names` is set. It decides whether the agent is forwarded to some hosts, so jobs that differ in it
+    /// must not share a connection.
     has_trusted_names_setting: bool,
     has_warned: Cell<bool>,
 }
@@ -149,6 +150,7 @@ fn connection_key(arguments: &impl Hash, config: &EffectiveConfig) -> String {
     let control_group = fs::read("/proc/self/cgroup").ok();
     let namespaces = ["net", "pid"].map(|kind| fs::read_link(format!("/proc/self/ns/{kind}")).ok());
 
+    // A relative path to a key names another file in each working directory, so the directory then counts too.
     let mut key_files = config.values("identityfile").chain(config.values("certificatefile"));
     let directory = key_files.any(|path| !path.starts_with(['/', '~', '%'])).then(|| env::current_dir().ok());
     // A connection keeps the ticket that it delegated at its login, which may expire long before the current one.
@@ -168,6 +170,7 @@ fn connection_key(arguments: &impl Hash, config: &EffectiveConfig) -> String {
 fn is_multiplexing_disabled(ssh: &SshCommand, files: &[Vec<u8>], mut scratch: File) -> io::Result<bool> {
     for file in files {
         scratch.write_all(file)?;
+        // End the file's last `Host` or `Match` block, so that what follows applies to every host.
         scratch.write_all(b"\nHost *\n")?;
     }
     writeln!(scratch, "ControlMaster auto\nControlPath {SENTINEL_CONTROL_PATH}")?;
