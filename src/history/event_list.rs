@@ -14,11 +14,12 @@ const PROTECTED_STATE_CHANGES: usize = 120;
 /// The latest events of problems are kept in any case, up to this many.
 const PROTECTED_PROBLEM_EVENTS: usize = 4;
 
-/// The least and the most memory for one host's events, whatever its readings leave.
+/// Bounds on the memory allowed for one host's events. Within them, the events get the part of the host's budget that
+/// the rest of its history does not use.
 const BYTES_MIN: usize = 1 << 10;
 const BYTES_MAX: usize = 8 << 10;
 
-/// More than fit in that memory.
+/// A saved list with more events is damaged, because they would not fit in `BYTES_MAX`.
 const EVENTS_MAX: usize = 1_024;
 
 /// The list grows and shrinks by this many entries, because each reallocation leaves a hole in the heap.
@@ -67,7 +68,8 @@ impl EventList {
         }
     }
 
-    /// Removes the oldest events until the others fit in `bytes`.
+    /// Removes events until the others fit in `bytes`. The oldest event of a problem goes first. The oldest state
+    /// change goes instead if there are more than 120 state changes, or at most four events of problems.
     pub fn shrink_to(&mut self, bytes: usize) {
         while self.size_bytes() > bytes.clamp(BYTES_MIN, BYTES_MAX) && !self.entries.is_empty() {
             let state_changes = self.iter().filter(|event| event.state().is_some()).count();

@@ -50,12 +50,18 @@ struct Header {
 #[derive(Serialize, Deserialize)]
 pub(super) struct SavedHistory<Rings = Vec<SavedRing>, Log = HostLog, Archived = Columns> {
     pub form: u8,
+    /// The latest step.
     pub step: u64,
+    /// The step after the latest sample.
     pub sampled_end: u64,
+    /// The number of cells per metric with which the rings were saved.
     pub cells: usize,
     pub rings: Rings,
+    /// Each host's events and the times at which it was up or down, by host id.
     pub logs: Vec<([u8; 6], Log)>,
+    /// The times at which the whole network was observed.
     pub coverage: Presence,
+    /// The first hour that is not in `archive`, which holds each host's hourly readings.
     pub archive_end_hour: u64,
     pub archive: Vec<([u8; 6], Archived)>,
 }
@@ -73,13 +79,16 @@ impl<I: ExactSizeIterator<Item: Serialize> + Clone> Serialize for StreamedSequen
 #[derive(Serialize, Deserialize)]
 pub(super) struct SavedRing {
     pub id: [u8; 6],
+    /// `since` and `heard` are the steps of the host's first and latest sample.
     pub since: u64,
     pub heard: u64,
     condition: RecordedHostState,
-    /// For each metric: the recent samples, two bytes per cell and, from format 3, one byte for `added_peak`.
+    /// For each metric: the recent samples, two bytes per cell and, from format 3, one byte for `added_peak`. That is a
+    /// maximum of the unfinished cell which its samples may not show.
     pub columns: Vec<Option<ByteBuf>>,
     #[serde(default)]
     problems: BTreeMap<String, Severity>,
+    /// The value of the host's `seat` label, which becomes the reason in its event if it goes down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seat: Option<String>,
 }
@@ -145,6 +154,7 @@ impl History {
         let restart_step = self.step_at(now);
         // Hosts in the first samples after a restart have not newly joined.
         self.startup_end_step = restart_step + STARTUP_STEPS;
+        // After a pause of more than 30 s, add the gap to the rings at once, and drop the rings that have expired.
         if age > STEP_DURATION * STARTUP_STEPS as u32 {
             self.advance_to_step(restart_step);
             self.expire_day();

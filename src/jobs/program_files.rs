@@ -79,6 +79,8 @@ impl ProgramFile {
         let metadata = nfs::metadata(&path).ok().filter(fs::Metadata::is_file)?;
         let target = fs::canonicalize(&path).ok()?;
 
+        // Compare the contents only of files that a user has installed. A file of root counts as the administrator's,
+        // unless root is the user.
         let is_administered = metadata.uid() == 0 && privileges::current_uid() != 0;
         let contents = if is_administered || is_in_system_directory(&path) || is_in_system_directory(&target) {
             None
@@ -189,6 +191,7 @@ fn split_commands(arguments: &[OsString]) -> Vec<Vec<&OsStr>> {
 /// Whether `arguments` end like `sh -c` or `bash -l -ec`, and that shell runs on the host and not in a container.
 fn expects_shell_command(arguments: &[OsString]) -> bool {
     let [program, .., option] = arguments else { return false };
+    // The last word that is no option must be the shell. In `bash -o pipefail -c`, `pipefail` belongs to an option.
     let last_program = arguments.iter().rfind(|word| !is_option(word) && *word != "pipefail");
 
     matches!(option.as_bytes(), [b'-', b'c'] | [b'-', b'a'..=b'z', .., b'c'])
@@ -204,6 +207,7 @@ fn is_option(word: &OsStr) -> bool {
     word.as_bytes().starts_with(b"-")
 }
 
+/// Whether `word` has a `=` before any `/`. `DIR=/tmp` is an assignment, but `./lr=0.1/run` is a path.
 fn is_assignment(word: &OsStr) -> bool {
     word.as_bytes().iter().find(|byte| b"=/".contains(byte)) == Some(&b'=')
 }

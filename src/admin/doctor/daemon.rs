@@ -121,6 +121,8 @@ fn check_running_daemon(input: &DoctorInput, running_daemon: &RunningDaemon) -> 
         );
     }
 
+    // Warn if the host was renamed and the daemon still advertises the old name. A configured name may differ on
+    // purpose. The check is also skipped while the daemon's table lacks its own host.
     let is_name_configured = checkup.as_ref().map(|checkup| checkup.given.name);
     if let (Some(false), Some(name)) = (is_name_configured, system_host_name())
         && name != status.name
@@ -132,6 +134,7 @@ fn check_running_daemon(input: &DoctorInput, running_daemon: &RunningDaemon) -> 
         );
     }
 
+    // Of the blocked calls that the daemon reports, only writes to its log have a description that starts like this.
     if let Some(stall) = status.hanging.iter().find(|stall| stall.what.starts_with("writing ")) {
         return DoctorCheck::Daemon.warn(
             format!(
@@ -145,8 +148,9 @@ fn check_running_daemon(input: &DoctorInput, running_daemon: &RunningDaemon) -> 
         );
     }
 
-    // Check the directory in which the daemon saves its state. Its location is unknown for another user's private
-    // daemon.
+    // Check the directory in which the daemon saves its state. Skip this if the daemon's paths are not safe to put in a
+    // suggested command, if it is too old for a checkup, or if it is another user's private daemon, whose directory is
+    // unknown.
     let is_state_dir_known = input.daemon_scope == DaemonScope::System || input.uid == privileges::current_uid();
     if running_daemon.is_trusted
         && checkup.is_some()

@@ -60,6 +60,8 @@ fn print_host(query: &HostQuery, period: HistoryPeriod, args: &HistoryArgs, cons
         return Err(Failure::new(Exit::NoEligibleHost, message, "set people = true under [history] in peermon.toml"));
     }
 
+    // Show individual samples if the period, or all the history that the daemon has, starts within the last ten
+    // minutes. A period that reaches back more than a day always uses `host.day`, which then holds that period.
     let is_recent = period.is_within_day() && period.since_seconds.min(history.since_seconds) <= RECENT_HISTORY_SECONDS;
     let span = if is_recent { &host.recent } else { &host.day };
     let unobserved = query.fetch_gaps(Some(&name), period)?;
@@ -80,6 +82,7 @@ fn print_host(query: &HostQuery, period: HistoryPeriod, args: &HistoryArgs, cons
             console.info(format_args!("{name} has no matching samples in this period"));
         }
     }
+    // Warn that the history starts within the period only if the user chose the period's start.
     gaps::report(&history, unobserved.as_deref(), period, args.since.is_some(), console);
     Ok(())
 }

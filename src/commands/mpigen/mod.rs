@@ -63,6 +63,7 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
             args.choose.gpu.as_ref(),
             limit,
             job.host_count().unwrap_or(1),
+            // How many hosts the job wants from this round's ranking, and how far a given set of hosts falls short.
             |query, round| job.choose(query, round.table, &mut round.ranking, None).hosts.len(),
             |hosts| job.assign_in_order(hosts).shortfall,
             console,
@@ -128,6 +129,7 @@ fn describe_job(args: &MpigenArgs, query: &mut HostQuery) -> Result<Job, Failure
 
     if slots == SlotsPerHost::PerFreeGpu {
         query.add_filter("gpus_free >= 1");
+        // The work runs on the GPUs, so a faster CPU does not make a host better.
         query.ignore_clocks();
     }
     Ok(Job { request, slots, format })
@@ -187,6 +189,7 @@ fn output_path(args: &MpigenArgs) -> Option<&Path> {
 fn write_hostfile(text: &str, args: &MpigenArgs, console: &Console) -> Result<(), Failure> {
     let Some(path) = output_path(args) else { return console.print(text) };
     atomic_file::replace(path, text).map_err(|error| failure_from_write_error(path, &error))?;
+    // A file name that is a number, as in `autoMPIgen 4`, was probably meant as the value of `-n`.
     if let (None, Ok(count)) = (args.num, path.to_string_lossy().parse::<u32>()) {
         let name = path.display();
         console.warn(format_args!("wrote one host to a file named '{name}'; did you mean -n {count} HOSTFILE?"));

@@ -147,7 +147,9 @@ impl RequestHandler {
         }
     }
 
-    /// The reply to the body of a request.
+    /// The reply to the body of a request. `is_admin` says that it came through the administrators' socket. A
+    /// `Subscribe` request stores its topic in the connection's `subscription`, so that the client is told of later
+    /// events.
     pub fn handle(
         &mut self,
         now: Timestamp,
@@ -444,6 +446,7 @@ impl RequestHandler {
     fn status(&mut self, now: Timestamp) -> DaemonStatus {
         let snapshot = self.snapshots.current();
         let Snapshot { summary, traffic, .. } = snapshot;
+        // Until the daemon has an address to advertise, report its name from startup and the address 0.0.0.0.
         let local_row = if snapshot.no_address_reason.is_none() { snapshot.row(snapshot.local_id) } else { None };
 
         DaemonStatus {

@@ -38,7 +38,8 @@ const ENCLOSING_JOB_VARS: &str = "PEERMON_JOB* PEERMON_RESERVATION PEERMON_BACKG
     OMPI_MCA_orte_* TORCHELASTIC_* LOCAL_RANK GROUP_RANK LOCAL_WORLD_SIZE \
     APPTAINERENV_PEERMON_GPUS SINGULARITYENV_PEERMON_GPUS";
 
-/// The exceptions to that list: they are the user's own settings, unless the caller is an MPI rank.
+/// MPI parameters that a job can inherit although they match `ENCLOSING_JOB_VARS`, because users set them too. If the
+/// caller is an MPI rank (`PMIX_RANK` is set), they are taken to be its launcher's, and are dropped.
 const MPI_PARAMETER_VARS: &str = "PMIX_MCA_* OMPI_MCA_orte_*";
 
 /// Any of these shows that the caller is a rank of a parallel job.
@@ -51,7 +52,8 @@ const DISTRIBUTED_TRAINING_VARS: &str =
 /// Set in a job to the value of `--cpus`.
 const CPUS_VAR: &str = "PEERMON_CPUS";
 
-/// The variables that size the thread pools of common libraries, and whether each library falls back on the first.
+/// The variables that size the thread pools of common libraries. The flag is true if the library uses `OMP_NUM_THREADS`
+/// when its own variable is unset.
 const THREAD_COUNT_VARS: [(&str, bool); 7] = [
     ("OMP_NUM_THREADS", false),
     ("MKL_NUM_THREADS", true),

@@ -43,6 +43,7 @@ impl HoldReply {
 impl DaemonAddress {
     pub fn from_client(client: &Client) -> io::Result<Self> {
         Ok(match client.daemon() {
+            // A shared socket has an abstract name, `@peermon/net/OWNER`, which must not be made absolute like a path.
             DaemonEndpoint::Unix(path) if shared_socket::owner(path).is_some() => Self::Unix(path.into()),
             DaemonEndpoint::Unix(path) => Self::Unix(std::path::absolute(path)?.into()),
             DaemonEndpoint::Tcp(address) => Self::Tcp(*address),
@@ -57,6 +58,8 @@ impl DaemonAddress {
         Client::connect(&DaemonSelector::At(location), &Environment::default())
     }
 
+    /// Asks the daemon to hold the job's reservation. A daemon that is too old to know jobs is asked for the GPUs
+    /// alone.
     pub fn hold(&self, request: HoldReservationRequest, job: HeldJob) -> Result<HoldReply, ClientError> {
         match self.connect()?.hold_job(request, job) {
             Ok((answer, max_job_time_seconds)) => Ok(HoldReply { answer: Some(answer), max_job_time_seconds }),
@@ -68,7 +71,8 @@ impl DaemonAddress {
         }
     }
 
-    /// Uses a new connection, because a daemon hangs up after a request that it does not know.
+    /// Sends the older request, which holds only GPUs. Returns `None` if the job needs no GPU, or the daemon does not
+    /// know this request either. It uses a new connection, because a daemon hangs up after an unknown request.
     fn hold_gpus_only(&self, request: HoldReservationRequest) -> Result<Option<HoldReservationAnswer>, ClientError> {
         if request.count == 0 {
             return Ok(None);

@@ -68,6 +68,8 @@ impl OomWatch {
 
     /// Reports a kill since the last poll that concerns the job.
     pub fn poll_if_due(&mut self, usage: &UsageMonitor) -> Option<Intervention> {
+        // The supervisor calls this after each event, and after `POLL_INTERVAL` without one. Allowing a poll after half
+        // that time keeps an event shortly before the interval ends from postponing it by a whole interval.
         if clock::now().since(self.polled_at) < POLL_INTERVAL / 2 {
             return None;
         }
@@ -79,7 +81,8 @@ impl OomWatch {
     /// dying. Otherwise it is reported as possible if the count is the control group's and the job has had a large
     /// process.
     fn poll(&mut self, usage: &UsageMonitor) -> Option<Intervention> {
-        // This comes first, so that a process cannot leave the list before its kill is counted.
+        // Refresh the list before reading the count. In the other order, a process that is killed between the two would
+        // leave the list in this poll, but its kill would be counted only in the next.
         let previous = std::mem::replace(&mut self.likely_victims, usage.large_processes());
         self.update_count();
         if !self.has_just_risen {

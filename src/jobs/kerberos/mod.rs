@@ -30,6 +30,7 @@ pub(super) fn keep_ticket(ticket: &KerberosTicket, owner: &HostProcess) -> io::R
     // The renewer comes first, so that no ticket is left behind if this process is killed.
     let result = copy.create().and_then(|()| renewer::start(&copy, owner, ticket)).and_then(|()| copy.update(ticket));
 
+    // If the owner has ended meanwhile, nothing needs the copy, so a failure to make it is no error.
     if owner.is_running() == Some(false) {
         copy.destroy();
         return Ok(true);

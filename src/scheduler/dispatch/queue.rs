@@ -42,7 +42,7 @@ pub struct QueuedJob {
 #[derive(Clone, Debug)]
 pub enum Event {
     Submitted(QueuedJob),
-    /// The job has started, stalled or been cancelled.
+    /// The job has started, been cancelled, or *stalled*: it is set aside, usually until its user acts.
     Removed(JobId),
     /// A launch or check that was not stopped has ended without starting the job.
     LaunchEnded(JobId, LaunchResult),
@@ -202,6 +202,7 @@ impl Dispatcher {
             self.deadlines.remove(&(job.submitted_at.after(limit), id));
         }
         if self.launches.contains(&id) {
+            // The job has probably started, so forget its group's earlier failures, unless the group is delayed.
             self.delays.record_progress(job.group);
             self.stop(id, StopReason::LeftQueue);
         }
@@ -251,6 +252,7 @@ impl Dispatcher {
         }
 
         let Obstacle { cause, code, .. } = obstacle.clone();
+        // There is no further pause once every host has rejected the group for 15 minutes. All its jobs then fail.
         match self.delays.record_obstacle(group, id, obstacle, now) {
             Some(pause) => self.decide(id, Decision::Delay { cause, pause }),
             None => {

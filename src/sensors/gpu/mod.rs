@@ -84,7 +84,8 @@ impl GpuReader {
     }
 }
 
-/// The compute processes in a reading whose owners can be looked up.
+/// The compute processes in a reading whose owners can be looked up. Each names its GPU by a mask with one bit, for the
+/// GPU's position in the list (its *slot*), so only the first 32 GPUs are covered.
 #[must_use]
 pub fn compute_processes(machine: &LocalMachine, gpus: &Gpus) -> Vec<GpuProcess> {
     let pids_with_gpu_index =
@@ -132,6 +133,7 @@ fn is_runtime_suspended(device: &Path) -> bool {
     read_text(&device.join("power/runtime_status")).as_deref() == Some("suspended")
 }
 
+/// A suspended card counts as free, because the kernel suspends only an idle one.
 fn mark_suspended(gpu: Gpu) -> Gpu {
     Gpu { asleep: true, free: Some(true), ..gpu }
 }

@@ -47,7 +47,7 @@ pub(crate) struct InitialSync {
     /// When the last sync ended.
     ended_at: Timestamp,
     discovered_hosts: Vec<NodeId>,
-    /// Peers that were sent our metadata since the last unproductive round.
+    /// Peers that were sent our metadata. A new round empties the set, unless the previous one brought many records.
     peers_with_our_metadata: BTreeSet<NodeId>,
     /// Requests delayed by [`REQUEST_DELAY`].
     delayed_requests: VecDeque<(Timestamp, Destination, Message)>,
@@ -178,6 +178,7 @@ impl InitialSync {
     pub fn send_digests(&mut self, cx: &GossipContext, rng: &mut SeededRng, out: &mut Effects) {
         let hash = table_digest(cx);
         for peer in self.choose_sync_peers(cx, rng) {
+            // `confirm` makes the peer reply even if the digests match, so that its agreement can be counted.
             self.schedule_request(cx, Destination::Member(peer), Message::CardHash { hash, confirm: true }, out);
         }
     }
@@ -293,6 +294,7 @@ impl InitialSync {
         if let Some(progress) = self.progress.as_mut().filter(|progress| progress.next_round_at > expedited_round_at) {
             progress.next_round_at = expedited_round_at;
             progress.is_round_expedited = true;
+            // Give this round back, so that a large table does not use up `ROUNDS_MAX` while records still arrive.
             progress.rounds_left = (progress.rounds_left + 1).min(ROUNDS_MAX);
         }
     }

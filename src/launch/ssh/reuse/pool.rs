@@ -72,7 +72,8 @@ impl Pool {
         Ok(None)
     }
 
-    /// Takes a slot for a new connection. While too many logins are in progress, it waits, and returns what `take_idle_connection` finds.
+    /// Takes a slot for a new connection, and returns it without a client. While too many logins are in progress, it
+    /// waits and polls `take_idle_connection`. If that finds a connection first, its slot and client are returned.
     pub fn take_empty_slot(
         &self,
         key: &str,

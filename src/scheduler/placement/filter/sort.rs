@@ -36,6 +36,7 @@ impl FromStr for SortKey {
 impl SortKey {
     /// Sorts `hosts` by `keys`. Ties keep their order, and hosts without a value come last in either direction.
     pub fn sort(keys: &[Self], hosts: &mut Vec<&HostView>) {
+        // Each pass is stable, so sorting by the first key last leaves the later keys to break its ties.
         for key in keys.iter().rev() {
             let mut keyed: Vec<_> = hosts.iter().map(|host| (key.sort_value(host), *host)).collect();
             keyed.sort_by(|(left, _), (right, _)| match (left, right) {
@@ -67,6 +68,7 @@ impl SortKey {
         if text.is_empty() {
             return None;
         }
+        // A label or custom fact such as `16G` sorts as a number. The text of a built-in field always sorts as text.
         let number = if self.name.field().is_none() { parse_number_with_any_unit(&text) } else { None };
         Some((number.unwrap_or(f64::INFINITY), text))
     }
