@@ -109,7 +109,8 @@ impl OwnerName {
         &self.name
     }
 
-    /// A nonexistent name below this one, or `None` if that would be too long.
+    /// `_peermon.NAME`, which is assumed not to exist, so that a query for it reveals a wildcard. `None` if it is too
+    /// long.
     pub(super) fn nonexistent_subdomain(&self) -> Option<Self> {
         Self::parse(&format!("_peermon.{}", self.name), &self.zone).ok()
     }

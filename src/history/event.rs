@@ -75,9 +75,10 @@ impl<'a> Event<'a> {
         self.reason.split_once(": ").map_or(self.reason, |(name, _)| name)
     }
 
-    /// The state of the host after the event. `None` for the event of a problem.
+    /// The state of the host after the event. `None` for problems, unknown kinds and `Unreachable`, which set no state.
     pub fn state(&self) -> Option<&'a str> {
         match self.kind {
+            // A host that is already drained when it joins has the drain's reason in its `Joined` event.
             EventKind::Joined if !self.reason.is_empty() => Some("drained"),
             EventKind::Joined | EventKind::Back | EventKind::Undrained => Some("up"),
             EventKind::Drained | EventKind::Suspected | EventKind::Left | EventKind::Dead => Some(self.kind.as_str()),

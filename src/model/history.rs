@@ -10,7 +10,8 @@ use super::serde_adapters;
 pub enum HistoryQuery {
     /// The last day of one host.
     Host(HostName),
-    /// All hosts as they were this many seconds ago. The present includes the hosts that went down in the last four days.
+    /// All hosts as they were this many seconds ago. A query for the present also lists the hosts that went down in the
+    /// last four days.
     Then(u32),
     /// The last day's events of all hosts.
     Events,

@@ -13,6 +13,8 @@ impl HostQuery {
     pub(super) fn unused_option_warnings(&self, table: &HostTable) -> Vec<String> {
         let mut warnings = Vec::new();
 
+        // An exclusion may name a host that has been down for too long to be in the table. Finding those hosts takes
+        // another request to the daemon, so do that only if an exclusion matches nothing in the table.
         let mut unknown_hosts = self.unmatched_exclusions(table);
         if !unknown_hosts.is_empty() {
             unknown_hosts = self.unmatched_exclusions(&self.known_hosts(table));

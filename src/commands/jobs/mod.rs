@@ -56,10 +56,12 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
             }
         });
     }
+    // Fail with the record's error if a job that was given by id has an unusable record.
     for (id, _) in snapshot.unusable_records.iter().filter(|(id, _)| explicit_ids.contains(id)) {
         watch::require_record(&snapshot, *id, "state")?;
     }
 
+    // Show the jobs in full, instead of as a table, if every selected job was given by its id.
     let shows_details = !args.jobs.is_empty() && ids.iter().all(|id| explicit_ids.contains(id));
     let mut memories = BTreeMap::new();
     for job in jobs.iter_mut().filter(|job| shows_details && job.summary.state == JobState::Running) {
@@ -68,6 +70,8 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
         memories.extend(details.memory.map(|memory| (job.summary.id, memory)));
     }
 
+    // A rerun's id is derived from that of the original job. For a job that was given by id, also look in the store, in
+    // case the snapshot lacks the rerun.
     let has_been_rerun = |id: JobId| {
         rerun_ids.contains(&rerun_id(id)) || explicit_ids.contains(&id) && session.store.read_rerun(id).is_some()
     };
@@ -155,6 +159,8 @@ fn empty_list_message(args: &JobsArgs) -> &'static str {
 
 /// A list without a selection reads every record, so it also removes what has expired.
 fn select_jobs(session: &JobSession, args: &JobsArgs) -> Result<Selection, Failure> {
+    // Root may give the ids of other users' jobs on this host. They are shown only if no other argument is left over in
+    // `own_words`.
     if let Some((snapshot, own_words)) = other_users::select(session, &args.jobs)
         && own_words.is_empty()
     {

@@ -49,6 +49,8 @@ pub(super) fn hostfile_entries(
         }
     }
 
+    // These hosts need an IPv6 address, which the format cannot hold. The error cites a single problem: of those that
+    // any host has, the last in the order of `HostNameProblem`, which ends with the failed lookups.
     if !unsupported_hosts.is_empty() {
         return Err(unsupported_address_error(
             &unsupported_hosts,
@@ -160,6 +162,7 @@ pub(in crate::commands) fn share_host_keys(
     let entries = host_naming::host_entries(hosts, &table.hosts, format, HostNamingMode::Names, &context);
 
     let substitutes = hosts.iter().zip(entries).filter_map(|(host, entry)| substitute(host, &entry.text?, format));
+    // `share_keys` changes only files below the given directory. The empty path allows every file.
     logins.share_keys(&substitutes.collect::<Vec<_>>(), Path::new(""), console)
 }
 

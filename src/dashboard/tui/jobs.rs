@@ -123,6 +123,7 @@ impl JobsView {
 
         self.page_height = height.saturating_sub(lines.len());
         if !self.has_scrolled {
+            // If the first waiting job is beyond the first page, scroll until it is a third of the way down.
             let first_waiting = self.job_waiting_flags.iter().position(|is_waiting| *is_waiting).unwrap_or(0);
             self.first_row = if first_waiting < self.page_height { 0 } else { first_waiting - self.page_height / 3 };
         }
@@ -141,6 +142,8 @@ impl JobsView {
 
     /// How much of `width` the jobs can use without ending in a fragment of a column.
     fn width_of_whole_columns(&self, width: usize) -> usize {
+        // A cut is between two columns if the next two characters are blank in the heading and in every job's line.
+        // Choose the widest such cut near the edge, or else the edge itself.
         let is_between_columns = |width: &usize| {
             let mut jobs = self.jobs.iter().filter(|line| !line.starts_with(REASON_INDENT));
             jobs.all(|line| visible_part(line, self.first_column + width, 2).trim().is_empty())
@@ -162,6 +165,7 @@ impl JobsView {
         let passes_host_filters = |host: &&_| listing.filters.iter().all(|filter| filter.evaluate(host) == Some(true));
         let hosts: BTreeSet<_> =
             listing.table.hosts.iter().filter(passes_host_filters).map(|host| &host.name).collect();
+        // A job that runs on no host, such as a waiting one, passes every host filter.
         let is_on_selected_host = |job: &JobSummary| {
             listing.filters.is_empty() || job.hosts.is_empty() || job.hosts.iter().any(|host| hosts.contains(host))
         };

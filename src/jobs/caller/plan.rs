@@ -90,6 +90,7 @@ impl EnvRestriction {
             return Some(Self { reason, is_temporary: !matches!(account, LoginAccount::Other(_)), account });
         }
 
+        // A name that does not resolve at present is still trusted if an earlier lookup resolved it to this host.
         if ssh.name_status == NameStatus::Remembered {
             return None;
         }
@@ -173,6 +174,7 @@ impl JobPlan {
 
         let devices = grant.and_then(|grant| SelectedGpus::new(&host, grant.gpu_mask, false));
         let devices = devices.map_or_else(String::new, |gpus| format!(", {gpus}"));
+        // A job that reserves no GPU does not see those that others have reserved, unless `--env` chooses its GPUs.
         let has_gpus = Gpus::from_host_including_unusable(&host).is_some_and(|gpus| !gpus.list.is_empty());
         let should_hide_reserved_gpus = has_gpus && ticket.is_none() && !self.context.selects_gpus();
 
@@ -186,8 +188,8 @@ impl JobPlan {
             sweep: self.is_sweep_job.then_some(sweep),
             ..self.spec.clone()
         };
-        // A host reached by ssh compares the command's files with those here. A job without ssh is never given up for
-        // silence, unless it is detached or has several hosts.
+        // Over ssh, describe the command's files, so that the target can compare its copies with them. Without ssh, a
+        // foreground job on a single host is never declared lost, however long it is silent.
         if matches!(transport, Transport::Ssh(_)) {
             spec.program_files = program_files::describe(&spec);
         } else if self.request.hosts == 1 && spec.detachment.is_none() {
@@ -203,6 +205,8 @@ impl JobPlan {
         if let Some(Detachment::Job { host: name, .. }) = &mut spec.detachment {
             *name = Some(host.name.clone());
             spec.log_warning.clone_from(&log_notice);
+            // Without ssh, a queued job may be unable to get its submitter's limits, priority or groups. `parts` names
+            // those that it inherits from the queue instead.
             if let (Transport::Local(_), Some(parts)) = (&transport, &self.context.local_shortfall) {
                 spec.log_warning = Some(format!("the job got these from the shell that started your queue: {parts}"));
             }

@@ -210,8 +210,10 @@ fn retry_refused_logins(queue: &Queue, listing: &QueueListing, console: &Console
         return true;
     }
 
-    // Retry if the pause is over, or if this session brings credentials that have been neither refused nor offered
-    // since the latest refusal.
+    // Logins are retried when the pause after the latest refusal is over (`pause` is then `None`), or at once if this
+    // session has new credentials. They are new if no host has refused them, and they have not prompted a retry since
+    // the latest refusal. They include the keys of a forwarded agent. A user at a terminal gets the first retry without
+    // a pause.
     let credentials = Credentials::current(true);
     let is_refused = history.has_refusal_of(&credentials);
     let has_changed = !is_refused && history.record_offer(&credentials);
@@ -246,8 +248,11 @@ fn retry_refused_logins(queue: &Queue, listing: &QueueListing, console: &Console
     true
 }
 
-/// Makes the stalled jobs wait again, and returns their number. The caller then wakes or starts the runner.
+/// Makes the stalled jobs wait again. Returns their number plus that of the *orphaned* jobs, which are waiting although
+/// no runner is alive. The caller then wakes or starts the runner.
 fn requeue_stalled_jobs(store: &JobStore, queue: &Queue, listing: &QueueListing) -> Result<usize, Failure> {
+    // The runner normally completes an interrupted `cancel`. Without a runner, do that here, so that the cancelled jobs
+    // do not count as waiting.
     if !queue.has_runner() {
         Cancellation::apply_announced(store);
     }
@@ -255,6 +260,8 @@ fn requeue_stalled_jobs(store: &JobStore, queue: &Queue, listing: &QueueListing)
     let can_start = |id: &&JobId| queue.retain_if_waiting(store, **id).unwrap_or(false);
     let stalled: Vec<JobId> = listing.stalled.iter().filter(can_start).copied().collect();
     let orphaned_count = if queue.has_runner() { 0 } else { listing.waiting.iter().filter(can_start).count() };
+    // Before the jobs try again, forget the refused logins if their pause is over. Also make this session's ssh agent
+    // and Kerberos cache available to the jobs that have lost theirs.
     if stalled.len() + orphaned_count > 0 {
         let history = LoginHistory::for_queue(queue);
         history.expire_refusals(false);

@@ -128,9 +128,12 @@ impl Queue {
 
     /// Counts a job that is about to be added, and lists the others.
     ///
-    /// Listing a long queue for each submission would be slow, so each appends a byte to the tally. If the tally has 32
-    /// to 10,000 bytes and a runner is alive, the queue has room and no stalled job, and an empty listing is returned.
-    /// Otherwise a real listing corrects the tally. Stalling a job removes the tally.
+    /// The caller needs the listing to see whether the queue is full or has stalled jobs. Listing a long queue for each
+    /// submission would be slow, so each appends a byte to the `tally` file. If that has 32 to 10,000 bytes and a
+    /// runner is alive, the queue is taken to have room and no stalled job, and an empty listing is returned.
+    ///
+    /// Otherwise the queue is listed, and the tally is set to the true count, or removed if the queue is short.
+    /// Stalling a job also removes the tally, so that the next submission lists the queue and finds that job.
     pub fn list_for_submission(&self) -> io::Result<QueueListing> {
         // The tally is opened before the listing, so that it stays removed if a job stalls meanwhile.
         let tally = OpenOptions::new().append(true).create(true).mode(0o600).open(self.0.join(TALLY_FILE));
@@ -302,6 +305,8 @@ impl Queue {
         if written.is_some() || delays.is_empty() { Ok(()) } else { Err(ErrorKind::StorageFull.into()) }
     }
 
+    /// Reads what `set_delays` has published. The local file takes precedence, because it is written only when the file
+    /// in the home directory cannot be updated.
     pub fn delays(&self) -> Vec<DelayedJobs> {
         let read = |path| serde_json::from_slice(&fs::read(path).ok()?).ok();
         self.delay_files().into_iter().rev().find_map(read).unwrap_or_default()

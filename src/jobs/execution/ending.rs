@@ -47,7 +47,7 @@ pub(super) fn end_job(
 
     if is_supervised {
         signal(leader, supervisor_signal);
-        // A worker's `--retire` command has a grace period of its own.
+        // Give the supervisor two grace periods, because a worker's `--retire` command has one of its own.
         wait_while(grace * 2 + KILL_TIMEOUT, &mut || leader.is_running());
     }
 
@@ -61,6 +61,7 @@ pub(super) fn end_job(
         known_processes.iter().copied().filter(|process| !is_supervised || *process != leader).collect()
     };
 
+    // `CONT` wakes stopped processes, which could not handle `TERM` otherwise.
     let has_signalled = signal_all(&find_remaining(), &[Signal::SIGTERM, Signal::SIGCONT]);
     if kind == JobKind::Login && !is_supervised {
         // An interactive shell ignores TERM.

@@ -20,11 +20,12 @@ const HOST_DISCOVERY_GRACE_SECONDS: u64 = 5;
 const SENSOR_STARTUP_GRACE: Duration = Duration::from_secs(15);
 
 impl ReservationRequester {
+    /// Whether `host` has the requested GPUs, counting busy ones. `None` if that depends on unknown values.
     pub(super) fn has_requested_gpus(&self, host: &HostView) -> Option<bool> {
         self.gpus.as_ref().map_or(Some(true), |request| request.clone().including_busy().is_satisfiable_on(host))
     }
 
-    /// Whether `host` could run the job once it is idle, unless one of its limits forbids that.
+    /// Whether `host` could run the job once it is idle. The host's limits are not checked; `exceeded_limit` does that.
     pub(super) fn could_run_job(&self, query: &HostQuery, table: &HostTable, host: &HostView) -> bool {
         !host.collector && query.could_become_eligible(host, table) && self.has_requested_gpus(host) == Some(true)
     }
@@ -51,6 +52,7 @@ impl ReservationRequester {
             || table.hosts.iter().filter(|host| !host.collector && query.could_become_eligible(host, table));
         let matching_hosts: Vec<_> = table.hosts.iter().filter(|host| self.could_run_job(query, table, host)).collect();
         let capable_host_count = matching_hosts.iter().filter(|host| self.exceeded_limit(host).is_none()).count();
+        // Once this flag is true, later calls return above, so a notice or warning appears only once.
         self.is_feasibility_known = capable_host_count >= self.host_count;
 
         let will_wait = self.wait_limit != WaitLimit::None;
@@ -69,6 +71,7 @@ impl ReservationRequester {
             // the request depends on them, or if a limit already rules out a host in the table and may apply to it too.
             let needs_readings = self.needs_readings(query) || capable_host_count < matching_hosts.len();
             let known_hosts = query.known_hosts(table).hosts;
+            // `known_hosts` starts with the hosts of `table`, and the expired ones follow.
             let expired_hosts = known_hosts[table.hosts.len()..].iter();
             let (undecided, mut capable): (Vec<_>, Vec<_>) =
                 expired_hosts.partition(|host| needs_readings && host.lacks_readings());

@@ -141,7 +141,9 @@ impl ReservationRequester {
         ))
     }
 
-    /// Whether to use the local daemon's queue. CPUs and memory need it, so they assume one until the daemon has described itself.
+    /// Whether to use the local daemon's queue, which older daemons lack. A request for CPUs or memory needs the queue,
+    /// so it always tries; `check_local_daemon` rejects it if the daemon is known to be old. Any other request uses the
+    /// queue only if the table shows that the daemon has one.
     pub(super) fn expects_local_queue(&self, table: &HostTable) -> bool {
         let Resources { cpus, memory_mib, .. } = self.job.resources;
         cpus > 0 || memory_mib > 0 || table.hosts.iter().any(|host| host.id == table.own && !runs_older_version(host))

@@ -32,7 +32,8 @@ pub const METADATA_LEN_MAX: usize = 600;
 /// so peers learn of a new host atomically.
 pub const ANNOUNCEMENT_LEN_MAX: usize = 900;
 
-/// How many bytes the metrics in the metadata can grow: cores, memory and uptime each start at one byte.
+/// The room that a host reserves when it checks the size of its metadata at startup. Cores, memory and uptime may take
+/// only one byte each at that point, and need more later.
 pub const METADATA_GROWTH_BYTES_MAX: usize = 12;
 
 /// Maximum array nesting in fields added by newer versions. It is ample, and bounds stack use.

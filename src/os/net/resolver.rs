@@ -74,6 +74,8 @@ impl PendingNameLookups {
     }
 }
 
+/// Whether the lookup failed without showing that the name does not exist: with `EAI_AGAIN`, or with an OS error such
+/// as too many open files.
 fn is_temporary(error: &io::Error) -> bool {
     error.raw_os_error().is_some() || TRY_AGAIN_MESSAGES.iter().any(|text| error.to_string().ends_with(text))
 }

@@ -70,6 +70,8 @@ fn capture(command: &mut Command, timeout: Duration) -> io::Result<Captured> {
         wait_for_exit_until(&mut child, deadline);
     }
 
+    // `None` means that the program still runs, so it is killed. `Some(Err(_))` occurs if another thread has reaped it;
+    // the output is then still usable.
     let status = child.try_wait().transpose();
     if status.is_none() && child.kill().is_ok() {
         wait_for_exit_until(&mut child, Instant::now() + KILL_TIMEOUT);

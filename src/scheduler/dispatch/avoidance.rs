@@ -17,7 +17,8 @@ use crate::model::Timestamp;
 pub struct Avoidance {
     /// The Unix time at which the host is asked again.
     pub until: u64,
-    /// The Unix time at which the host's own pause ends.
+    /// The Unix time at which the host's own pause ends, which is shown to the user. After a long pause is announced,
+    /// it is later than `until`: the host is asked early, in case a success has ended the pause.
     pub due_at: u64,
     /// How sure the host is that it causes the failures itself.
     pub blame: Blame,
@@ -60,6 +61,7 @@ impl Avoidance {
         (seconds > 0).then_some(NextStep::Avoid(Duration::from_secs(seconds), self.blame))
     }
 
+    /// Whether the host still counts as declining, which it does for `DECLINE_MEMORY` after `until`.
     #[must_use]
     pub fn is_recent(self, now: Timestamp) -> bool {
         unix_seconds(now) < self.until.saturating_add(DECLINE_MEMORY.as_secs())

@@ -47,7 +47,8 @@ pub(super) fn choose(candidates: &[LaunchCandidate], now: Timestamp) -> Vec<JobI
         .collect();
     ranked_candidates.sort_by_key(|(rank, _)| *rank);
     // A job keeps its process if it is among the first four, or within its time slice. The remaining processes go to
-    // the rest of the first four, and then to the jobs that were launched least recently.
+    // the rest of the first four, then to the other jobs without a process, and last to those whose time slice is over.
+    // Within each group, the job that was launched least recently, or never, comes first.
     let mut sort_keys: Vec<_> = ranked_candidates
         .into_iter()
         .enumerate()

@@ -49,7 +49,8 @@ impl Node {
         Some(row)
     }
 
-    /// Rows of all verified hosts in any state, sorted by id. Unchanged rows are shared with `previous_rows`.
+    /// Rows of all hosts whose address and session are verified, in any state and sorted by id. Unchanged rows are
+    /// shared with `previous_rows`, which must be sorted by id too.
     #[must_use]
     pub fn host_table_rows(&self, now: Timestamp, previous_rows: &[Arc<Row>]) -> Vec<Arc<Row>> {
         let cx = self.context(now);
@@ -58,6 +59,7 @@ impl Node {
         let verified_hosts = self.roster.iter().filter(|(_, host)| host.is_verified());
         let host_table_rows = verified_hosts.filter_map(|(id, host)| {
             let row = self.host_table_row(&cx, id, host)?;
+            // Skip the old rows with lower ids. If the next one equals the new row, reuse it.
             while previous_rows.next_if(|old| old.card.id < id).is_some() {}
             Some(previous_rows.next_if(|old| ***old == row).map_or_else(|| Arc::new(row), Arc::clone))
         });

@@ -74,6 +74,8 @@ pub(super) fn check_options(choose: &ChooseArgs, client: &ClientArgs, console: &
     }
 
     let query = HostQuery::from_args(choose, client, console)?;
+    // A relative `--socket` would depend on the directory in which ssh is run. The socket of a shared network only
+    // looks relative: it has an abstract name, and is not a file.
     match &query.daemon {
         DaemonSelector::At(DaemonLocation::Socket(path))
             if client.socket.is_some() && path.is_relative() && query.daemon.shared_network_owner().is_none() =>
@@ -92,7 +94,8 @@ pub(super) fn executable_path() -> Result<PathBuf, Failure> {
     })
 }
 
-/// ssh tests `originalhost` first, so other destinations cost nothing. `exec` makes ssh the command's direct parent.
+/// ssh tests `originalhost` first, so it runs peermon only for the alias. The inner `exec` replaces the shell, which
+/// makes ssh the parent of peermon. That is how peermon identifies the ssh process that the pick is for.
 fn drop_in_text(directory: &SshDirectory, args: &AliasOptions) -> Result<String, Failure> {
     let peermon_path = executable_path()?;
     let peermon_path = ssh_safe_path(&peermon_path)?;

@@ -294,6 +294,9 @@ fn join_if_multiple(mut parts: Vec<Expression>, join: fn(Vec<Expression>) -> Exp
     if parts.len() == 1 { parts.remove(0) } else { join(parts) }
 }
 
+/// Decides what a name refers to, ignoring the case of prefixes and fields. A field that is typed with capitals keeps
+/// its spelling, because a label with exactly that key takes precedence. An unknown word may be a label, which only the
+/// host table can show, so it keeps its `position` for a later error message.
 pub(super) fn parse_name(word: &str, position: usize) -> Identifier {
     for (prefix, constructor) in [
         ("label.", Identifier::Label as fn(String) -> Identifier),
