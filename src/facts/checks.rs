@@ -190,7 +190,8 @@ pub fn add_warnings(mut warnings: Vec<HealthCheckResult>, facts: &mut HostFacts,
             &[results.as_slice(), warnings.as_slice(), omission.as_slice()].concat(),
             &mut extended,
         );
-        // The warnings fit if trimming drops nothing, or only the CPU description and the disk percentage.
+        // `trim_metadata` counts the facts that it drops, except for the CPU description and the disk percentage, which
+        // may give way to warnings.
         if extended.trim_metadata(metadata_len_max) == 0 {
             *facts = extended;
             return;
@@ -262,6 +263,7 @@ fn write_extra_results(results: &[HealthCheckResult]) -> Option<Vec<u8>> {
         return None;
     }
 
+    // Two bytes of each share hold the length and the level.
     let reason_len_max = EXTRA_RESULTS_BYTES_MAX / results.len().max(1) - 2;
     let mut bytes = Vec::new();
     for result in results {

@@ -48,6 +48,7 @@ impl GpuId {
         }
 
         let decode = |&[slot, hash @ ..]: &[u8; ENCODED_LEN]| {
+            // GPUs have bits 0 to 15 of a reservation's mask, below the bit `JOB_SLOT`, so a slot must be less than 16.
             (u32::from(slot) < Claim::JOB_SLOT.ilog2()).then_some(Self { slot, hash: u64::from_be_bytes(hash) })
         };
         entries.iter().map(decode).collect()

@@ -28,11 +28,13 @@ pub(super) fn write(out: &mut Writer, claim: &Claim) {
 pub(super) fn read(reader: &mut Reader<'_>) -> Result<Claim, CborError> {
     let claim =
         Claim { request: reader.uint()?, fitting: reader.uint()?, count: reader.uint()?, waits: reader.bool()? };
+    // `ALL` has 17 bits: 16 GPUs and the job slot. The mask may have no other bit, and the count is at most 16.
     let is_in_range = claim.fitting <= Claim::ALL && u32::from(claim.count) < Claim::ALL.count_ones();
     if is_in_range { Ok(claim) } else { Err(CborError::OutOfRange) }
 }
 
-/// Two fields. `None` means that no answer has arrived yet.
+/// Writes two fields: the kind of answer, and the granted mask, the number of requests ahead or zero. `Open` lets the
+/// client start without a reservation. `None` means that no answer has arrived yet.
 pub(super) fn write_answer(out: &mut Writer, answer: Option<ClaimAnswer>) {
     let (state, value) = match answer {
         Some(ClaimAnswer::Given(granted)) => (0_u8, granted),

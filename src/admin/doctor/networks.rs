@@ -15,11 +15,13 @@ use crate::os::process::privileges;
 
 /// The additional finding of a user who runs a private daemon beside the system's, or beside that of `net up`.
 pub(crate) fn check_networks(input: &DoctorInput) -> Option<Finding> {
+    // Another private daemon of the user gets the commands that are meant for the network of `net up`.
     if let Some(fix) = hidden_network::find_fix() {
         let message = hidden_network::MESSAGE.to_owned();
         return Some(Finding { check: "networks", verdict: CheckVerdict::Warn, message, fix: Some(fix) });
     }
 
+    // Otherwise warn if both a system and a private daemon are running, unless the user has named a daemon's address.
     let DaemonSelector::OfPort(selected_port) = input.selected_daemon else { return None };
     let system_port = find_client_port(input, DaemonScope::System)?;
     let private_port = find_client_port(input, DaemonScope::User)?;
@@ -37,6 +39,8 @@ pub(crate) fn check_networks(input: &DoctorInput) -> Option<Finding> {
 
 /// How to use the running system daemon instead, if the user's own settings select a port at which no daemon answers.
 pub(crate) fn system_daemon_fix(input: &DoctorInput) -> Option<String> {
+    // The advice does not apply if the missing daemon is the system's or that of `net up`, or if the selected port is
+    // not the one in the settings.
     if input.daemon_scope == DaemonScope::System || input.deployment.is_some() || input.port_differs_from_settings() {
         return None;
     }

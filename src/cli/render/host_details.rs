@@ -137,7 +137,7 @@ pub fn host(host: &HostView, job_list: Option<&JobList>, ranking: &Ranking<'_>, 
         ),
         format_section("GPUs", gpus::format_host_table(width.saturating_sub(INDENT.len()), &gpus::rows(host), style)),
     ];
-    // A host without an address comes from the history, which has none of these fields.
+    // A host that lacks readings is down and known only from the history, which has none of these fields.
     if !host.lacks_readings() {
         sections.extend(SECTIONS.iter().map(|(kind, title)| format_section(title, fields(*kind))));
     }

@@ -41,6 +41,7 @@ const UTILIZATION_PERCENT: [u8; 7] = [55, 90, 75, 30, 45, 85, 60];
 
 /// The number of the host that has crashed. It is a workstation, whose simulated jobs are younger than the outage.
 pub(super) fn crashed_host(host_count: usize) -> usize {
+    // These are all workstations. Take the highest that the demo has.
     [7, 3, 1].into_iter().find(|index| *index < host_count).unwrap_or(0)
 }
 

@@ -165,7 +165,8 @@ impl DemoMachine {
         (MIN_JOB_DURATION + rng.duration_below(MAX_JOB_DURATION - MIN_JOB_DURATION)) * self.job_duration_factor
     }
 
-    /// Each room has a workstation with little load and no console user.
+    /// Whether this workstation always has little load and no console user. Hosts 3 and 7 are the first such, one in
+    /// each lab.
     fn is_free_seat(&self) -> bool {
         self.model.is_workstation && self.index % 4 == 3
     }
@@ -255,7 +256,8 @@ impl DemoMachine {
             files.push((path, format!("{core}\n")));
         }
 
-        // A hidden /home is the only file system whose size a daemon reads from a file.
+        // A daemon asks the kernel for the size of a file system, except if its unit hides /home: it then reads that
+        // size from a file. The demo therefore pretends that /home is hidden, and describes it as 100 blocks of 10 GiB.
         let free = 100 - DISK_USED_PERCENT[self.index % DISK_USED_PERCENT.len()];
         files.push(("self/mountinfo".to_owned(), "2 1 0:2 /inaccessible/dir /home ro - tmpfs tmpfs rw\n".to_owned()));
         files.push(("run/peermon-home/usage".to_owned(), format!("{} 100 {free} {free} 0 0\n", 10_u64 << 30)));

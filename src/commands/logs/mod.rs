@@ -56,11 +56,12 @@ pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
         console.info(NO_JOB_IN_STATE_MESSAGE);
     }
 
-    // The survey is needed only to say why a job is waiting.
+    // `survey` finds out the current state of each job. It is needed only to say why a job is waiting.
     let has_waiting_job = snapshot.stored.iter().any(|job| job.progress == JobProgress::Waiting);
     let surveyed_jobs = if has_waiting_job { survey(&session, &snapshot, false) } else { Vec::new() };
 
     let differences = if console.is_terminal() { command_differences(&snapshot, &ids) } else { BTreeMap::new() };
+    // The selection is incomplete if a job that the user may mean has an unusable record.
     let mut exit = if is_incomplete { Exit::Failed } else { Exit::Success };
     for (index, &id) in ids.iter().enumerate() {
         let result = require_record(&snapshot, id, "output").and_then(|record| {
@@ -91,13 +92,15 @@ fn title(record: &JobRecord) -> String {
     excerpt(&title, UNTRUSTED_LINE_CHARS_MAX)
 }
 
+/// The words that tell each job's command from those of the others with the same title, such as `--lr 0.1`.
 fn command_differences(snapshot: &JobSnapshot, ids: &[JobId]) -> BTreeMap<JobId, String> {
     let ids: BTreeSet<_> = ids.iter().collect();
     let records = snapshot.stored.iter().map(|job| &job.record).filter(|record| ids.contains(&record.id));
     sweeps::differences(records.map(|record| (record.id, title(record), shell::join(&record.command))))
 }
 
-/// Prints the log of a job, and those of the attempts that follow it.
+/// Prints the log of a job, and those of its retries. With `--follow`, it waits for each attempt to end before it looks
+/// for the next.
 fn print_attempts(
     session: &JobSession,
     snapshot: &JobSnapshot,
@@ -223,6 +226,7 @@ impl JobLog<'_> {
 
         let remote =
             RemoteHost::new(&self.session.settings, &self.session.daemon, &host, self.snapshot.host(&host), &ssh, true);
+        // To follow the log, name the process that writes it. The remote host sends new output while that one runs.
         let writer = watcher.is_some().then(|| self.start.owner.clone());
         match self
             .session

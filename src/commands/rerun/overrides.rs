@@ -15,7 +15,7 @@ const FIRST_OPTION_INDEX: usize = 2;
 pub(super) struct Overrides {
     /// Each option and its value.
     options: Vec<(&'static str, String)>,
-    /// The variables that carry the values of `--env`.
+    /// The values of `--env`, each under the name `PEERMON_JOB_ENV_NAME`. The option itself gets only `NAME`.
     pub variables: Vec<(String, OsString)>,
 }
 
@@ -43,6 +43,7 @@ impl Overrides {
             if name == "--env" || self.options.iter().all(|(option, _)| *option != name) {
                 arguments.push(word);
             } else if name == text {
+                // The replaced option has no `=`, as in `--time 1h`, so drop its value too.
                 words.next();
             }
         }

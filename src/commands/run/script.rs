@@ -29,6 +29,8 @@ impl Script {
         let command = to_strings(&spec.command);
         let index = script_position::find(&command)?;
 
+        // Search `PATH` only if the script is the command itself and has no slash. Otherwise, or if that finds nothing,
+        // its path is relative to the job's directory.
         let search_path = if index == 0 && !command[0].contains('/') { env::var_os("PATH") } else { None };
         let resolve = |directory: PathBuf| Path::new(&spec.directory).join(directory).join(&spec.command[index]);
         let found = search_path.iter().flat_map(env::split_paths).map(resolve).find(|path| path.is_file());
@@ -43,6 +45,8 @@ impl Script {
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes).ok()?;
 
+        // A carriage return breaks the `#!` line of a script that is run directly, and any script that a shell reads.
+        // It does no harm in `python job.py`.
         let needs_lf = index == 0 || command[..index].iter().any(|word| script_position::is_shell(word));
         let has_harmful_crlf = needs_lf && bytes.split(|byte| *byte == b'\n').next()?.ends_with(b"\r");
         Some(Self { command, index, path, is_in_search_path, text: decode(&bytes), has_harmful_crlf })
@@ -57,7 +61,10 @@ impl Script {
         &self.command[..=self.index]
     }
 
-    /// The job's command, corrected: unlike sbatch, peermon needs `./` and the permission to execute.
+    /// The job's command, corrected for a suggested command line: unlike sbatch, peermon needs `./` and the permission
+    /// to execute. `job.sh` becomes `./job.sh`, or `bash job.sh` if it is not executable and has no `#!` line.
+    ///
+    /// `changes_directory` means that the suggestion adds `--chdir`, so the script is named by its full path.
     pub fn runnable_command(&self, changes_directory: bool) -> Vec<String> {
         let mut command = self.command.clone();
         if changes_directory {

@@ -29,6 +29,9 @@ pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
         OwnGpuCache::annotate_own_gpus_or_warn(&query, &mut table, console);
     }
 
+    // If this host is shown, measure its heaviest consumers afresh. They replace the published list, unless only the
+    // daemon can see other users' processes. That list then stays, and `own_consumers` gets the user's own, which are
+    // printed last.
     let mut own_consumers = None;
     if let Some(host) = table.hosts.iter_mut().find(|host| host.id == table.own)
         && args.host.as_ref().is_none_or(|pattern| pattern.matches(host))

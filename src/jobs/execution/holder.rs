@@ -143,6 +143,9 @@ pub(super) fn start_reservation_holder(
         log: log::path().map(OsString::from),
     };
 
+    // `peermon hold watch` runs `renew_until_job_ends`, which forks the holder and lets the intermediate process exit.
+    // The holder reports on its output whether it has locked the GPUs. The job keeps `writer` open, so that the holder
+    // sees the pipe close when the job ends.
     let (reader, writer) = io::pipe()?;
     let mut intermediate_process =
         config.build_hold_subcommand("watch")?.stdin(reader).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
@@ -152,6 +155,8 @@ pub(super) fn start_reservation_holder(
     let outcome = outcome.ok_or_else(|| io::Error::other("the reservation holder did not start"))?;
 
     job_pipe::keep_open(&writer)?;
+    // Keep the output, so that a supervisor can wait for the release of the GPUs. After `Taken`, the holder has already
+    // released them.
     if config.ticket.has_gpus() && outcome != LockOutcome::Taken {
         job_pipe::watch_gpu_holder(output);
     }
@@ -192,6 +197,8 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
         return outcome.send(io::stdout());
     }
 
+    // Renew before the job starts. If the daemon has not answered yet, the job reserves nothing and does not wait for
+    // it.
     if config.daemon.is_some() {
         holder.renew();
     }
@@ -209,6 +216,7 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
             // The host may be shutting down, which the supervisor must not record as a cancellation.
             holder.end_job(&job, Signal::SIGTERM);
         } else if signal != 0 {
+            // `USR1` is a cancellation, and so is `TERM` if the job has no supervisor.
             let is_by_root = administrator::has_cancelled(config.ticket.job_id());
             holder.write_to_job_stderr(if is_by_root {
                 Intervention::Administrator.message()
@@ -297,6 +305,7 @@ impl ReservationHolder {
     fn renew(&mut self) -> Option<Duration> {
         self.renewed_at = clock::now();
         self.gpu_locks.iter().for_each(GpuLock::discard_probes);
+        // If taking the GPU locks failed earlier, the job runs without them, and each renewal tries again.
         if self.gpu_locks.len() < self.config.gpu_ids.len() {
             self.gpu_locks = gpu_locks::take_all(&self.config.gpu_ids).1;
         }
@@ -361,6 +370,7 @@ impl ReservationHolder {
     /// told to finish, and the CPUs and memory are released too.
     fn release_idle_gpus(&mut self, is_leader_waiting: bool) -> bool {
         self.warn_reservation_lapsed();
+        // What the job keeps becomes a new reservation, with a new request number.
         let remainder = if is_leader_waiting {
             ending::signal(self.config.leader, IDLE_TIMEOUT_SIGNAL);
             self.config.ticket.without_resources()

@@ -54,7 +54,8 @@ pub(crate) fn run(ids: &[String], client: &ClientArgs, console: &Console) -> Res
     let session = JobSession::open(client, console)?;
     let started = clock::now();
 
-    // Where the file system has no locks, several processes may deliver one request, which is harmless.
+    // Lock each job, and skip those that another process has locked. If locking fails, as on a file system without
+    // locks, keep the job anyway: several processes may then deliver one request, which is harmless.
     let lock = |id: JobId| Some((id, session.store.lock_cancel_request(id).transpose()?.ok()));
     let mut locks: BTreeMap<_, _> = ids.iter().flat_map(|id| id.parse()).filter_map(lock).collect();
 

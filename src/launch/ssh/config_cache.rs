@@ -53,7 +53,8 @@ impl ConfigFile {
         if self.path.is_file() { fs::read(&self.path).unwrap_or_default() } else { Vec::new() }
     }
 
-    /// Returns false only if no file uses any of the lower-case `keywords`.
+    /// Whether a file uses any of the lower-case `keywords`. Also true if the files alone do not determine the
+    /// configuration.
     pub fn may_set_any(options: &SshOptions, keywords: &[&str]) -> bool {
         let Some(texts) = Self::read_all(options) else { return true };
         let mut lines = texts.iter().flat_map(|text| text.lines());

@@ -41,7 +41,8 @@ const RECENTLY_HEARD_WINDOW: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub(crate) struct Reachability {
     rng: SeededRng,
-    /// Since when each peer has answered no ping.
+    /// Since when each peer has answered no ping. A check sets this to `PING_TIMEOUT` after its first ping, so it can
+    /// be in the future.
     unanswered_since: BTreeMap<NodeId, Timestamp>,
     /// Checks in progress: the time of the next ping and the number remaining.
     active_ping_checks: BTreeMap<NodeId, (Timestamp, u8)>,
@@ -151,8 +152,9 @@ impl Reachability {
         }
     }
 
-    /// Checks a live peer that may not hear us. It is unreachable if it does not answer within `PING_TIMEOUT` but
-    /// publishes a record after the first ping.
+    /// Checks a live peer that may not hear us. Unlike `start_ping_check` alone, this decides after `PING_TIMEOUT`
+    /// without waiting for a later sign of life: the peer is unreachable if it has not answered, but has published a
+    /// record since the first ping.
     pub fn check_outbound_reachability(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         let is_already_tracked = self.is_unreachable(id) || self.reply_deadlines.contains_key(&id);
         if cx.live_set.is_live(id) && id != cx.local_id && !is_already_tracked {

@@ -48,6 +48,7 @@ fn all_groups_reach_size(live_ids: &[NodeId], prefix_bits: u8, min_size: usize) 
         group_count += 1;
         range.len() >= min_size
     });
+    // An empty group has no range, so only the count reveals it.
     all_large_enough && group_count == 1u64 << prefix_bits
 }
 
@@ -64,6 +65,7 @@ pub(crate) fn group_id_bounds(id: NodeId, prefix_bits: u8) -> (NodeId, NodeId) {
 
 /// How many leading bits two ids share.
 pub(crate) fn common_prefix_bits(a: NodeId, b: NodeId) -> u8 {
+    // Ids have 48 bits, so shift out the 16 unused ones.
     let differing_bits = (a.as_u64() ^ b.as_u64()) << 16;
     u8::try_from(differing_bits.leading_zeros()).unwrap_or(DIRECT_MODE_PREFIX_BITS).min(DIRECT_MODE_PREFIX_BITS)
 }

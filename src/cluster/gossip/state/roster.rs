@@ -141,8 +141,9 @@ impl Host {
         (self.metadata_cache.version, self.metadata_cache.session)
     }
 
-    /// Detects an inflated age, which could expire a live host. A report cannot predate its predecessor, and a copy
-    /// cannot be much older than the first one received.
+    /// Detects an inflated age, which could expire a live host. A report that claims to predate the stored one is
+    /// implausible if it has a later version in the same incarnation. A copy of the stored one may be somewhat older,
+    /// but not so old that it would have been late when the first copy arrived.
     pub fn is_report_implausibly_old(&self, created_at: Timestamp, report: &Report, expiry: ExpiryThresholds) -> bool {
         let Some((stored, received_at)) = self.report.as_ref().zip(self.report_received_at) else { return false };
         let is_later_report =
@@ -170,6 +171,8 @@ impl Host {
         }
     }
 
+    /// Whether the host has announced its departure, and neither a later report nor the metadata of a later incarnation
+    /// shows that it is back.
     pub fn has_left(&self) -> bool {
         let report_version = self.report.as_ref().map(|stored| stored.record.version).unwrap_or_default();
         self.departure.as_ref().is_some_and(|stored| {
@@ -183,6 +186,7 @@ impl Host {
     /// from 9.6 s does not. A report that the accuser already knew never does.
     pub fn has_unrefuted_suspicion(&self) -> bool {
         let is_unrefuted = |stored: &StoredRecord<Suspicion>| {
+            // The accuser knew the latest report, and no metadata of a later incarnation has arrived since.
             let is_suspected_version = self.suspected_version == Some(self.version())
                 && self.version().incarnation >= self.metadata_version().incarnation;
             is_suspected_version
@@ -221,8 +225,9 @@ impl Host {
         }
     }
 
-    /// When the entry is removed: a fixed time after its newest record. That time is shorter without metadata. A report
-    /// counts as at most `dead_age` old on arrival, since a greater age must be false.
+    /// When the entry is removed: `tombstone_lifetime` after its newest record, or only `dead_age` after it if the host
+    /// has no metadata. A report counts as at most `dead_age` old on arrival, so that a false age cannot remove a host
+    /// with metadata at once.
     pub fn expires_at(&self, expiry: ExpiryThresholds) -> Timestamp {
         let departed_at = self.departure.as_ref().map(|stored| stored.created_at);
         let received_at = self.report_received_at.map(|received_at| received_at.before(expiry.dead_age()));
@@ -289,8 +294,8 @@ impl Host {
             self.suspected_version = Some(self.version());
         }
 
-        // The latest suspicion wins, and content breaks ties. An older one matters only if `suspected_version`, set
-        // above, has activated the stored one.
+        // The latest suspicion wins, and content breaks ties. An older one is not stored, but can still be news: if its
+        // accuser knew our latest report, that report has just stopped refuting the stored suspicion.
         let is_newer =
             self.suspicion.as_ref().is_none_or(|stored| (created_at, &suspicion) > (stored.created_at, &stored.record));
         if is_newer {
@@ -299,8 +304,8 @@ impl Host {
             return MergeResult::AlreadyKnown;
         }
 
-        // Start the grace period, unless the host was already suspected. A refuted suspicion does not start it either
-        // if it names the same version as the previous one.
+        // Start the grace period, unless the host was already suspected. An inactive suspicion can become active later,
+        // so it starts the period too, unless it names the same version as the previous one.
         if !already_suspected && (self.is_suspected() || !is_repeated_suspicion) {
             self.suspicion_received_at = now;
         }

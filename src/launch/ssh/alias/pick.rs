@@ -94,8 +94,9 @@ fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console
     atomic_file::write_unsynced(&path, &text).map_err(|error| failure_from_write_error(&path, &error))?;
     remove_expired_choice_files(directory, &pid_namespace, &path);
 
-    // If a shared connection is open under a `ControlPath` that does not depend on the host, ssh uses it and ignores
-    // the pick. Otherwise record the choice, which may add pending load and store the sticky host.
+    // If the settings of the chosen host and those of the bare alias both find a running ControlMaster, the
+    // `ControlPath` is taken not to depend on the host. ssh then uses that connection and ignores the pick. Otherwise
+    // record the choice, which may add pending load and store the sticky host.
     let will_ssh_ignore_choice =
         destination.settings.config.has_control_master && ssh.config_for(ssh.alias, &[]).has_control_master;
     if will_connect
@@ -141,6 +142,8 @@ fn probe_candidates(
         target
     };
 
+    // A *sticky* choice is kept for the user's later logins, so it requires an ssh banner. The ordinary probe settles
+    // for a silent connection if it finds nothing better.
     let outcome = if is_sticky {
         banner::first_host_with_ssh_banner(candidates, target, console)
     } else {
@@ -197,7 +200,8 @@ fn host_choice_file_text(
     // A process is identified by its id and its start time, which is field 22 of its `stat` file.
     let owner_check_script =
         format!("read s </proc/$PPID/stat; set -- $s; shift 21; test $PPID.$1 = {owner} || exit 1");
-    // The path can contain spaces.
+    // `$0` is the directory, which can contain spaces, so `IFS=` turns off word splitting. `true` lets the pick match
+    // even if the move fails.
     let mark_used_script = format!("IFS=; cd $0 && mv {name} {USED_HOST_CHOICES_DIR}; true");
 
     let mut text = format!(

@@ -1,6 +1,8 @@
 //! `peermon ssh-config keys`: lists the host keys that the gateway trusts under the laptop's alias.
 //!
-//! Gossip supplies only the names to look up.
+//! The *gateway* is the lab host through which a laptop logs in. The laptop uses one *alias* for whichever host is
+//! best, so it must accept the keys of all of them under that name. The keys come from the gateway's known-hosts files;
+//! gossip supplies only the names to look up.
 
 use std::collections::{BTreeMap, BTreeSet};
 

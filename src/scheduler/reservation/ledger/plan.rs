@@ -109,6 +109,8 @@ impl ReservationLedger {
         for index in order {
             let entry = &self.queue.entries[index];
             let mut allotment = self.compute_allotment(now, &plan, &entry.request);
+            // A probe that has fitted for `PROBE_SET_ASIDE_TIMEOUT` stops withholding its part, unless its waiter has
+            // asked for setting aside by then.
             let has_probe_timed_out = entry.ready_since.is_some_and(|since| now.since(since) > PROBE_SET_ASIDE_TIMEOUT);
             if allotment.is_set_aside && !entry.request.intent.set_aside && has_probe_timed_out {
                 allotment.withheld_resources = Pool::default();
@@ -116,8 +118,8 @@ impl ReservationLedger {
             }
 
             // A *placeholder* only keeps a position while its other conditions, such as a low load, exclude this host.
-            // It may have become eligible at the same moment as this request, which therefore waits until every
-            // placeholder ahead of it has asked again.
+            // A request waits until every placeholder ahead of it has asked again since the request became eligible.
+            // Otherwise, when the load drops for both, whichever asks first would win, regardless of their order.
             if earliest_placeholder_claim_time.is_some_and(|heard| heard < entry.eligible_since) {
                 allotment.wait_reason.get_or_insert(WaitReason::EarlierJobs);
             }
@@ -169,11 +171,14 @@ impl ReservationLedger {
         }
     }
 
-    /// Whether the host is willing to keep resources idle for `request`, and the end of its jobs could free enough.
+    /// Whether resources may stay idle for `request`. Setting aside must not be paused on this host, the request must
+    /// fit once all jobs with reservations have ended, and its user must not have used up the allowance (*credit*) for
+    /// wasted GPU time.
     pub(super) fn may_set_aside_for(&self, now: Timestamp, request: &Request) -> bool {
         // A job that has not started has no memory to free.
         let held_grants = self.grants.iter().filter(|grant| grant.holder.is_some());
         let held_memory_mib = held_grants.map(|grant| grant.memory_mib.max(grant.pending_allocation_mib));
+        // Until this time, running jobs may still be restoring their reservations after a restart of the daemon.
         let restored_at = self.started_at.after(RESTART_GRACE_PERIOD);
         let attainable_resources = Pool {
             devices: self.measured.usable_gpu_mask(self.reserved_gpus(), restored_at) | Claim::JOB_SLOT,
@@ -187,7 +192,8 @@ impl ReservationLedger {
             && !self.credits.is_exhausted(now, &request.user)
     }
 
-    /// The dominant share of what `pool` lacks for `demand`.
+    /// What `pool` lacks for `demand`, as the largest fraction of any of the host's resources. Lacking 1 of 4 GPUs and
+    /// 4 of 32 CPUs gives 0.25.
     pub(super) fn missing_resource_share(&self, pool: Pool, demand: &Demand) -> f64 {
         let memory_mib = demand.memory_mib.saturating_sub(pool.memory_mib);
         self.measured.dominant_share(Holdings {
