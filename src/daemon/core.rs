@@ -75,6 +75,7 @@ pub(super) struct CoreThread {
     pub snapshot_replies: Sender<Snapshot>,
     /// The rows of the last snapshot, reused if unchanged.
     pub rows: Vec<Arc<Row>>,
+    /// The last row of each down host, so that clients can still show its final metrics.
     pub last_rows: LastRows,
     /// `None` if history is disabled.
     pub history: Option<HistorySampleSender>,
@@ -251,6 +252,8 @@ impl CoreThread {
         PollTimeout::from(u16::try_from(millis).unwrap_or(u16::MAX))
     }
 
+    /// Updates the locks that keep other peermon networks on this machine from reserving the same GPUs. The loop calls
+    /// it before the ledger answers requests, to learn what those networks hold, and afterwards, to lock new grants.
     fn update_gpu_locks(&mut self) {
         let sharing = self.settings.user_sharing;
         self.gpu_locks.update(&mut self.transport, sharing.publishes_user_count && sharing.publishes_user_names);
@@ -630,6 +633,8 @@ struct HousekeepingSchedule {
     summary: RejectedDatagramLogger,
     watchdog_interval: Option<Duration>,
     started_at: Timestamp,
+    /// Whether the previous address scan found this host with an address but no peer contact. It starts as true, so
+    /// that startup does not count as a loss of contact.
     had_no_peers: bool,
     address_scan_interval: Duration,
     /// From this time, the address check runs early if the thread is awake anyway.

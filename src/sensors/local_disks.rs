@@ -76,8 +76,8 @@ impl LocalDisks {
     /// The file systems, and the used percentage of the fullest volume.
     pub fn read(&mut self, cx: &ReadContext<'_>) -> (LocalDiskUsage, Option<u8>) {
         if let Some(mounts) = self.mountinfo.fold_if_changed(cx, add_mount) {
-            // `paths` starts with the file systems that hold no watched directory, so the rest of `select_all` are the
-            // watched ones. Only directories are selected, because containers also mount single files.
+            // `select` omits the file systems that hold a watched directory, and `select_all` includes them, so the
+            // difference gives the watched mount points. `is_dir` skips the single files that containers mount.
             let mut paths = select(&mounts, &self.watched_dirs, Path::is_dir);
             let unwatched: BTreeSet<_> = paths.iter().collect();
             let all_mount_points = select_all(&mounts, Path::is_dir);

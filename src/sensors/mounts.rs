@@ -62,7 +62,8 @@ impl Mountinfo {
         Self { file: CachedFile::optional(path), version: None }
     }
 
-    /// Folds its lines. `None` if they are unchanged or cannot be read.
+    /// Passes each line to `add`, and returns the accumulated value. Returns `None` if the file is unchanged since the
+    /// last call or cannot be read.
     pub fn fold_if_changed<T: Default>(&mut self, cx: &ReadContext<'_>, add: impl Fn(&mut T, &[u8])) -> Option<T> {
         // The kernel signals a change with POLLPRI; see proc_pid_mounts(5).
         if let Some(file) = self.file.open_file()
@@ -71,6 +72,7 @@ impl Mountinfo {
             return None;
         }
 
+        // A regular file, as in a recorded copy of `/proc`, signals nothing, so its version is compared instead.
         let is_regular_file = self.file.backing_kind() == Some(FileBackingKind::Regular);
         let version = if is_regular_file { FileVersion::read(self.file.path()).ok().flatten() } else { None };
         if version.is_some() && version == self.version {

@@ -146,7 +146,7 @@ impl EncodedRow {
 }
 
 impl TimeAdjustedRow<'_> {
-    /// An upper bound on the length, including the three inserted numbers.
+    /// An upper bound on the length, including the three inserted numbers, each of at most 9 bytes in CBOR.
     pub(super) fn max_len(&self) -> usize {
         self.encoded.bytes.len() + 3 * 9
     }
@@ -222,6 +222,7 @@ pub(super) fn read_optional_facts(reader: &mut Reader<'_>) -> Result<OptionalFac
     let mut previous_fact_number = None;
     for _ in 0..count / 2 {
         let number: u32 = reader.uint()?;
+        // The numbers must increase strictly. The first always passes, because `None` is less than any `Some`.
         if previous_fact_number.replace(number) >= Some(number) || facts.iter().len() == OPTIONAL_FACTS_MAX {
             return Err(CborError::OutOfRange);
         }

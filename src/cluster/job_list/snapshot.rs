@@ -51,6 +51,8 @@ impl LocalJobs<'_> {
     /// The snapshot for `viewer` in the query with this number.
     #[must_use]
     pub fn into_snapshot(mut self, viewer: &Viewer, query: u64) -> HostJobs {
+        // `All` and `Public` list every job, but `Public` treats none as the viewer's. `Own` lists only the viewer's
+        // jobs. `OwnGpus` lists none, because it asks only for `own_gpus`.
         let viewer_name = if viewer.scope == JobScope::Public { None } else { viewer.name.as_deref() };
         let is_own = |user: Option<&str>| user.is_some() && user == viewer_name;
         let includes_other_users = matches!(viewer.scope, JobScope::All | JobScope::Public);

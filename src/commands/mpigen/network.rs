@@ -26,6 +26,8 @@ pub(super) fn print_options(hosts: &[&HostView], table: &HostTable, launcher: Mp
         return;
     };
 
+    // The keywords are searched for in the lower-cased environment and MPI parameter files. For example, `btl_tcp_if_`
+    // matches both `OMPI_MCA_btl_tcp_if_include` and `OMPI_MCA_btl_tcp_if_exclude`.
     let is_unset = |keywords: &[&str]| !MpiSettings::read(&[], &[]).mentions(keywords);
     let interfaces = local_addresses();
     let risk = if hosts.len() > 1 { describe_risk(hosts, own_address, &interfaces) } else { None };
@@ -91,7 +93,8 @@ fn describe_risk(hosts: &[&HostView], own_address: IpAddr, interfaces: &[LocalAd
     advertised.or_else(|| Some(format!("this host also has the interface {}", local?.interface)))
 }
 
-/// The smallest subnets between /24 and /16 that contain the hosts. Open MPI does not compare the real netmasks.
+/// Subnets that contain the hosts, with the longest prefix from /24 to /16 that needs the fewest subnets. For example,
+/// 10.0.0.5 and 10.0.1.5 give 10.0.0.0/23. Open MPI does not compare the real netmasks.
 fn covering_subnets(hosts: &[&HostView]) -> String {
     let subnets = |length| -> BTreeSet<IpNet> {
         hosts.iter().flat_map(|host| IpNet::new(host.address, length)).map(|subnet| subnet.trunc()).collect()

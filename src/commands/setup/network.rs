@@ -34,7 +34,10 @@ enum KeySource<'a> {
     Invitation,
 }
 
-/// `is_keyless_allowed` means that an earlier installation or the settings already allow running without a key.
+/// Chooses where the key comes from. `--open` and `--key-file` decide first. Otherwise an existing key stays, even with
+/// `--new-key`. If a missing key is not allowed, it is fetched with `--join` and generated without it.
+///
+/// `is_keyless_allowed` is set for an upgrade, for an image, and if the settings allow running without a key.
 fn key_source<'a>(args: &'a NetworkArgs, has_key: bool, is_keyless_allowed: bool) -> KeySource<'a> {
     match &args.key_file {
         _ if args.open => KeySource::Open,
@@ -49,7 +52,7 @@ fn key_source<'a>(args: &'a NetworkArgs, has_key: bool, is_keyless_allowed: bool
 
 /// Writes the key and seed hosts before the daemon starts.
 pub(super) fn configure_network(args: &NetworkArgs, console: &Console) -> Result<Exit, Failure> {
-    // An image runs on another network, with other names.
+    // `--image` prepares a system image for other machines, whose seed hosts need not resolve from here.
     if !args.image {
         args.joins.iter().try_for_each(|seed| check_seed_resolves(seed))?;
     }
@@ -88,6 +91,7 @@ pub(super) fn configure_network(args: &NetworkArgs, console: &Console) -> Result
         KeySource::Invitation => {
             let inviter = seeds[0].parse().map_err(|error| Failure::new(Exit::Usage, error, "use --join HOST"))?;
             daemon_config.join(&inviter, false, console)?;
+            // `join` has saved the seed hosts that the inviter sent, so only the other `--join` hosts remain to add.
             seeds = &seeds[1..];
         }
     }

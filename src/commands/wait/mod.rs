@@ -56,6 +56,7 @@ fn wait(args: &WaitArgs, console: &Console) -> Result<i32, Failure> {
             return Ok(EXIT_TIMED_OUT);
         };
 
+        // A retry (`--retries`) is a new job with its own id. It is awaited next, and its result replaces this one.
         if let Some(next) = session.store.next_attempt(&record) {
             console.info(describe_retry(id, &next));
             if explicit_ids.contains(&id) {
@@ -91,6 +92,8 @@ fn wait(args: &WaitArgs, console: &Console) -> Result<i32, Failure> {
     }
     suggest_logs(&session, &failed_jobs);
 
+    // The first failure decides the status. If the selection skipped a job because its record is unusable, success
+    // cannot be reported.
     match failed_jobs.first() {
         Some((_, code)) => Ok(*code),
         None if is_incomplete => Err(Failure::new(

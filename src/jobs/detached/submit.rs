@@ -3,6 +3,8 @@
 //! Normally the job is checked and saved in the queue, whose background process, the *runner*, launches it later. If
 //! the job may not wait, or its login needs the user, the launch is *attended* instead: this command stays until the
 //! job has started.
+//!
+//! A job on several hosts has a *coordinator*: the process that launches it stays on this host to coordinate them.
 
 use std::ffi::OsString;
 use std::fs;
@@ -150,6 +152,7 @@ fn build_record(plan: &JobPlan, ssh: &SshOptions, command_line: &CommandLine, st
     let now_micros = clock::unix_micros();
     let CommandLine { arguments, log, rerun_of, attempt } = command_line;
     let to_text = |word: &OsString| word.to_string_lossy().into_owned();
+    // The options are the words between `peermon run` and the job's command.
     let options = arguments.iter().take(arguments.len() - plan.spec.command.len()).skip(2);
     let default_log = format!("peermon-{}.out", request.id);
     // `-F none` names no file.
@@ -173,6 +176,7 @@ fn build_record(plan: &JobPlan, ssh: &SshOptions, command_line: &CommandLine, st
         submission: Some(SubmissionDetails {
             at_micros: now_micros,
             store_time_micros: store.read_clock().unwrap_or_default().as_micros().try_into().ok(),
+            // Only earlier releases need this field.
             loop_started_at_micros: 0,
             rerun_of: *rerun_of,
             attempt: attempt.clone(),
@@ -337,6 +341,7 @@ fn launch_interactively(submission: &Submission, console: &Console) -> Result<i3
     let mut child =
         submission.spawn_launch_process(command.stdout(Stdio::piped())).map_err(io_error_mapper("launch the job"))?;
 
+    // The child prints the job's id once the job has started. A coordinator keeps running, so it is not awaited.
     let mut id = String::new();
     child.stdout.take().expect("stdout is piped").read_to_string(&mut id).map_err(io_error_mapper("launch the job"))?;
     if !id.is_empty() {

@@ -32,7 +32,7 @@ const STAT_BYTES_MAX: usize = 2048;
 #[derive(Debug)]
 pub(super) struct JobProcesses {
     leader: ProcessIdentity,
-    /// A supervisor belongs to the job only while it has the pipe open.
+    /// Whether the leader is a supervisor. If so, it counts as part of the job only while it has the pipe open.
     is_supervised: bool,
     reservation_env_entry: String,
     /// One process of the job. `/proc` is searched only when it ends.
@@ -113,6 +113,7 @@ impl JobProcesses {
         let is_leader_pid_reused = ProcessIdentity::from_pid(pid).is_some_and(|process| process != self.leader);
         let session = (!is_leader_pid_reused).then_some(pid.cast_signed());
 
+        // Skip processes that are older than the leader. Also skip a supervisor, whose pid is the session's id.
         processes.filter(move |stat| {
             stat.starttime >= start_time
                 && !(self.is_supervised && Some(stat.pid) == session)

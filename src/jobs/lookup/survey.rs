@@ -54,6 +54,7 @@ impl Job {
             || self.has_leftover_processes()
     }
 
+    /// Whether the daemon still lists processes of a job that ran and ended at least 5 s ago.
     pub fn has_leftover_processes(&self) -> bool {
         let is_past_release_grace =
             |end: &EndRecord| clock::wall_seconds().saturating_sub(end.at) >= JOB_RELEASE_GRACE_SECONDS;
@@ -190,6 +191,7 @@ fn check_started_jobs<'a>(
 
     let outcome_to_job_end = |outcome| match outcome {
         Outcome::Ended(end) => Ok(Some(end)),
+        // `Gone` does not occur: it answers only a check that names no owner process, and these all name one.
         Outcome::Running | Outcome::Gone => Ok(None),
         Outcome::Failed(reason) => Err(RemoteError::Failed(reason)),
     };

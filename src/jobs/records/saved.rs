@@ -62,6 +62,8 @@ impl JobStore {
         let now = clock::wall_seconds();
         let path = self.saved_dir().join(NEXT_SCAN_FILE);
         let next_scan = fs::read_to_string(path).ok().and_then(|text| text.parse::<u64>().ok());
+        // Scan if the stored time is missing or has passed. Also scan if it is over a week ahead, so that a wrong clock
+        // cannot postpone expiry indefinitely.
         if next_scan.is_none_or(|time| !(now + 1..=now + KEEP_SECONDS).contains(&time)) {
             self.expire_saved_submissions(|id| self.progress(id));
         }
@@ -79,12 +81,15 @@ impl JobStore {
         );
     }
 
-    /// Removes the job's submission if it is no longer needed. Otherwise returns when that will be.
+    /// Removes the job's submission and returns `None` if it has expired. Otherwise returns the Unix time of its
+    /// expiry, or `u64::MAX` if that is not known yet.
     pub(super) fn expire_saved_submission(&self, id: JobId) -> Option<u64> {
         self.remove_if_due(id, &self.progress(id))
     }
 
     fn remove_if_due(&self, id: JobId, progress: &Result<JobProgress, RecordError>) -> Option<u64> {
+        // 0 means at once. The week counts from the later of the end's own time and its file's, because clocks may
+        // differ.
         let expires_at = match progress {
             Ok(JobProgress::Ended(_, end)) if end.state != JobState::Done => {
                 end.at.max(self.end_stored_at(id, end).as_secs()).saturating_add(KEEP_SECONDS)

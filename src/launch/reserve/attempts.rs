@@ -2,6 +2,9 @@
 //!
 //! Each *round* ranks the hosts and drops those on which this command has failed. It then asks the best for a *grant*
 //! (a reservation), if the work needs one, and probes their sshd. `Attempts` remembers the failures between rounds.
+//!
+//! After a failure, a host can be *excluded*: it is not used for a while, or for good. A host that is blamed for
+//! failing the user's jobs is *avoided*: it is used only if there are too few better ones.
 
 use std::collections::BTreeMap;
 
@@ -65,6 +68,8 @@ impl Attempts {
             requester.use_separate_queue();
         }
 
+        // The host on which the daemon has already counted this work as pending, so that `report` does not count it
+        // again.
         let mut counted_host = None;
         let (connections, reply) = requester.retry_until_hosts_acquired(
             launcher.query(),

@@ -130,6 +130,7 @@ pub(crate) struct ReservationRequester {
     is_registered: bool,
     /// Why the last round failed.
     wait_reason: Option<WaitReason>,
+    /// When the request first avoided a host on which it had failed. After 10 s, its user's later requests may try.
     avoiding_hosts_since: Option<Timestamp>,
     /// The hosts whose last claim also described the job, which older daemons do not understand.
     hosts_sent_claim_details: BTreeSet<NodeId>,
@@ -147,6 +148,7 @@ pub(crate) struct ReservationRequester {
     connection_error: Option<ClientError>,
     subscription: Option<Subscription>,
     last_progress_message: Option<(Timestamp, String)>,
+    /// The available memory that the progress message shows. It ignores changes of up to a tenth.
     reported_memory_mib: Cell<u32>,
 }
 
@@ -177,6 +179,7 @@ impl ReservationRequester {
         let started = clock::now();
 
         Self {
+            // A request without GPUs still claims a count of one, because a count of zero cancels a claim.
             waiter: Waiter::new(started, id, job.resources.gpus.max(1), wait_limit)
                 .with_job(job.hosts, needs_cpus_or_memory(&job)),
             waiter_id: id.waiter,
@@ -294,6 +297,8 @@ impl ReservationRequester {
             // A pool of workers skips the hosts that it already uses, so its requests differ from all others.
             self.use_separate_queue();
         } else if self.job.shape == 0 {
+            // Requests that the same hosts can serve have the same *shape*, and take turns in the local queue. Zero
+            // means that the caller has set none.
             self.job.shape = request_constraints_hash(query, self.job.resources, self.job.hosts);
         }
 

@@ -51,7 +51,7 @@ pub(crate) struct Route {
     pub options: Vec<OsString>,
     /// The argument after `--`.
     pub destination: String,
-    /// The port that ssh uses.
+    /// The port that ssh uses, or 0 if `without_probing` has skipped `ssh -G`.
     pub port: u16,
     /// Whether TCP keep-alive is enabled.
     pub keep_alive: bool,
@@ -133,6 +133,7 @@ impl Route {
     /// This is safe only if ssh is handed a connection to that address, and so looks nothing up.
     pub fn keep_name(&mut self) {
         self.options.clear();
+        // Drop any configuration, because the options have changed. Keep only the record that `ssh -G` failed.
         self.config.take_if(|config| !config.has_failed);
     }
 

@@ -207,6 +207,7 @@ impl UserState {
     /// Whether `placements`, which exceed the token bucket, still count in full for other users. They must be a
     /// parallel job of plausible size, from a user who has reported few such jobs lately.
     fn admit_large_job(&mut self, now: Timestamp, placements: &[PlacedJobs]) -> bool {
+        // Here, one slot on each of several hosts counts as a parallel job too.
         let is_parallel = placements.len() > 1 || placements.iter().any(|placed| placed.count > 1);
         let is_plausible = placements.iter().all(|placed| f64::from(placed.count) <= job_cap_for_owner(placed.cores));
         if !is_parallel || !is_plausible {
@@ -268,6 +269,8 @@ impl PendingJobs {
         }
 
         self.prune_negligible_job_counts(now);
+        // If any host gets several slots, the whole request counts in full only for `PARALLEL_START_TIME`. With one
+        // slot per host, it decays like single jobs.
         let is_parallel = placements.iter().any(|placed| placed.count > 1);
         for placed in &placements {
             let jobs = self

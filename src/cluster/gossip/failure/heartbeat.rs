@@ -137,7 +137,8 @@ fn round_robin_heartbeat_interval() -> Duration {
     HEARTBEAT_PERIOD_MAX / WATCHERS_PER_HOST as u32
 }
 
-/// Whether a host with this interval rotates its heartbeats.
+/// Whether a host with this interval rotates its heartbeats. It does if T exceeds 0.8 s, or 5 s in a cluster with
+/// relays. A cluster has relays if its `prefix_bits` are fewer than in direct mode.
 fn uses_round_robin_heartbeats(cx: &GossipContext, interval: Duration) -> bool {
     let receives_frequent_reports =
         cx.live_set.prefix_bits < groups::DIRECT_MODE_PREFIX_BITS && interval <= FREQUENT_REPORT_INTERVAL_MAX;

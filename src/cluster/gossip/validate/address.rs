@@ -51,7 +51,8 @@ struct AddressValidation {
     metadata: Option<StoredRecord<Box<HostMetadata>>>,
     /// The report that accompanied it.
     report: Option<StoredRecord<Report>>,
-    /// Members that supplied the metadata. Two suffice if the address does not respond.
+    /// The first two members that passed on the metadata. If the address times out, they vouch for the host instead.
+    /// After a welcome, they are not needed.
     confirming_peers: [Option<IpAddr>; 2],
 }
 

@@ -88,6 +88,9 @@ impl HostValue {
         }
     }
 
+    /// Whether the comparison holds, or `None` if that is unknown: the value is missing, or cannot be compared with
+    /// `literal`. A missing label is therefore neither equal nor unequal to anything. For a list, `!=` means that no
+    /// element is equal.
     pub fn compare(&self, comparison: Comparison, literal: &Literal) -> Option<bool> {
         match comparison {
             Comparison::NotEqual => return self.compare(Comparison::Equal, literal).map(|is_match| !is_match),
@@ -101,6 +104,7 @@ impl HostValue {
             (Self::Flag(flag), Operand::Flag(expected)) => Some(flag == expected),
             (Self::Number(number, _), Operand::Number(other)) => Some(compare_numbers(comparison, *number, *other)),
             (Self::Unknown | Self::Absent | Self::Flag(_) | Self::Number(..), _) => None,
+            // `true` selects OR: one matching text suffices.
             (Self::Texts(texts) | Self::Aliases(texts), _) => super::combine_three_valued_logic(
                 texts.iter().map(|text| compare_text(text, comparison, literal)),
                 true,

@@ -77,7 +77,11 @@ impl ReservationLedger {
         (answer, AnswerDetails::default())
     }
 
-    /// A request without a queue `index` comes after all waiters.
+    /// Grants or refuses `request` by its *allotment*, its part in the plan that divides the free resources among the
+    /// waiters. A request without a queue `index` comes after all waiters.
+    ///
+    /// A request that fits is granted only if the ledger is also *ready* for it. For GPUs, CPUs or memory, the ledger
+    /// needs samples of them, and the holders of lost grants must have had time to ask again, as after a restart.
     fn answer_from_plan(
         &mut self,
         now: Timestamp,
@@ -98,6 +102,8 @@ impl ReservationLedger {
         let waiters_ahead = self.count_waiters_ahead(request, index);
         if let Some(index) = index {
             let entry = &mut self.queue.entries[index];
+            // A probe that fits learns so from this answer, and needs no wake-up. `ready_since` lets the plan limit how
+            // long resources stay idle for a waiter that only probes.
             entry.is_notified = can_grant_now;
             entry.ready_since = if can_grant_now { Some(entry.ready_since.unwrap_or(now)) } else { None };
         }

@@ -7,6 +7,7 @@ use crate::model::job::{ClaimDetails, ClaimIntent, INTERACTIVE_HEAD_START_MICROS
 use crate::model::reservation::RequestId;
 use crate::model::{Claim, NodeId};
 
+/// The bits of a claim's mask that stand for GPUs: all 16 below the job slot's bit.
 pub(super) const ALL_GPUS_MASK: u32 = Claim::JOB_SLOT - 1;
 
 /// The unit of fair sharing and of limits.
@@ -70,7 +71,8 @@ pub(super) struct Request {
     pub time_limit_seconds: Option<u32>,
     pub submitted_unix_micros: Option<u64>,
     pub is_interactive: bool,
-    /// For a request for several hosts: its rank among such requests, which is the same on every host.
+    /// For a request for several hosts: the key that orders such requests in the same way on every host. It holds the
+    /// time at which the request was first allowed to send claims, the time of its submission, and its id.
     pub multi_host_rank: Option<(u64, u64, JobId)>,
     /// The number of further requests that wait behind this one on its submitting host, and send no claims yet.
     pub followers: u32,
