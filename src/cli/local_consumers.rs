@@ -40,7 +40,10 @@ pub(crate) struct LocalConsumers {
 impl LocalConsumers {
     /// Replaces the published consumers of the daemon's own `host`, if that is this machine.
     ///
-    /// If only the daemon sees all processes, its list stays, and the caller's own consumers are returned.
+    /// The exception is a `/proc` that hides other users' processes from this user, but not from the daemon. `host`
+    /// then keeps the daemon's list, and the result is the user's own consumers, if any, to be shown beside it. In
+    /// every other case a success is `None`, whether or not `host` has changed. An error is a warning for the user, and
+    /// leaves `host` unchanged.
     pub fn replace_published(&mut self, host: &mut HostView, client: &mut Client) -> Result<Option<Consumers>, String> {
         if !has_this_uptime(host) || matches!(client.is_on_this_machine(), Ok(false)) {
             return Ok(None);

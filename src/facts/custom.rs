@@ -42,6 +42,8 @@ const NUMERIC_VALUE_MARKER: u8 = 0xff;
 /// In place of a number's length, marks an unknown value.
 const UNKNOWN_VALUE_MARKER: u8 = 0xff;
 
+/// In each of these definitions, the first closure after the fields validates received bytes. The second says whether a
+/// change is urgent: that of a key, a text value or the error is, but that of a number is not.
 pub(super) const CUSTOM_VALUES_FACT: Fact = Fact::optional(
     CUSTOM_VALUES_FACT_NUMBER,
     FactKind::Report,
@@ -272,6 +274,7 @@ fn shortest_equivalent_decimal(number: f64) -> f64 {
 
 /// Encodes a length, and then the double rounded to `NUMBER_BYTES_MAX` bytes without its trailing zeros.
 fn encode_number(number: f64) -> Vec<u8> {
+    // Round to the nearest: add half of the lowest bit that is kept, and clear the 24 bits below that bit.
     let rounding_bias = 1_u64 << (63 - 8 * NUMBER_BYTES_MAX);
     let bits = number.to_bits().saturating_add(rounding_bias) & !(2 * rounding_bias - 1);
     let bytes = bits.to_be_bytes();

@@ -143,8 +143,11 @@ impl HistoryFile {
 }
 
 impl History {
-    /// The journal entry for `steps`, which are shifted by `step_offset`. Unless it `is_complete`, it has only this
-    /// host and those with events.
+    /// The journal entry for `steps`. `step_offset` converts them to the numbering of the history that will replay it.
+    ///
+    /// An entry has the first step, the number of steps, the *coverage* (the periods in which this daemon observed the
+    /// whole lab) and an *excerpt* of each host's history. Unless it `is_complete`, its coverage is empty, and it has
+    /// only this host and those with events.
     pub(super) fn encode_journal_entry(&self, steps: Steps, step_offset: i64, is_complete: bool) -> Vec<u8> {
         let to = Recipient { step_offset, gets_user_counts: true };
         let mut out = Writer::default();
@@ -161,6 +164,7 @@ impl History {
         out.into_bytes()
     }
 
+    /// Adds a journal entry to this history, and advances to the entry's last step.
     pub(super) fn replay(&mut self, entry: &[u8]) -> Result<(), CborError> {
         let mut reader = Reader::new(entry);
         let steps = read_steps(&mut reader)?;
@@ -174,6 +178,7 @@ impl History {
         Ok(())
     }
 
+    /// Brings each host's state and open problems up to date with its logged events, as is needed after a replay.
     pub(super) fn adopt_logged_states(&mut self) {
         for id in self.hosts.keys().copied().collect::<Vec<NodeId>>() {
             self.adopt_logged_state(id);

@@ -22,13 +22,15 @@ static LOAD_SCALE: Scale = {
     let mut byte = 0;
     while byte < scale.len() {
         scale[byte] = (6.25 * (growth - 1.0)) as f32;
+        // The factor is 2^(1/32).
         growth *= 1.021_897_148_654_116_6;
         byte += 1;
     }
     scale
 };
 
-/// In tenths. The steps are round numbers, so that a steady number of tasks is usually exact.
+/// The load average of each byte, in tenths. The step between bytes grows with the load: it is 0.05 below a load of 1,
+/// and 1 between 20 and 64. The steps are round numbers, so that a steady number of tasks is usually exact.
 static LOAD_AVERAGE_SCALE: Scale = {
     let mut scale = [0.0; MISSING_SAMPLE as usize];
     let mut byte = 1;

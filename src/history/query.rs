@@ -1,7 +1,8 @@
 //! Answers clients' queries about the history: events, one host's metrics, and all hosts at a given time.
 //!
 //! A *step* is 5 s. A host's *ring* holds its readings of the last day, and the *archive* the older hours.
-//! Its *presence* says when it was up, down or not observed.
+//! Its *presence* says when it was up, down or not observed, and its *log* holds that presence and its events. A
+//! *timeline* joins all of these for the ids that share one host name.
 
 use std::cmp::Reverse;
 
@@ -49,6 +50,8 @@ impl History {
                 self.add_events(&mut reply, now, Some(name), day);
             }
             HistoryQuery::Then(age_seconds) => {
+                // `Then` asks for all hosts as they were `age_seconds` ago. The present also lists those that have been
+                // down for days.
                 let step = self.step_at_age(now, (*age_seconds).into());
                 let ended_seconds = self.age_of_step(now, step);
                 if step >= self.day_start() {
@@ -84,7 +87,8 @@ impl History {
         known.map(|log| log.presence.start()).fold(self.step, u64::min)
     }
 
-    /// A reply without hosts and events, to a query that reaches back at most `hours`.
+    /// A reply without hosts and events, to a query that reaches back at most `hours`. Its field `without` counts the
+    /// hosts that the memory limit keeps out of the history.
     pub(super) fn empty_reply(&self, now: Timestamp, hours: u16) -> HistoryReply {
         let seconds_max = u64::from(hours.min(self.retention_hours)) * u64::from(HOUR_SECONDS);
         HistoryReply {
@@ -202,7 +206,8 @@ impl History {
             } else if log.was_seen() {
                 self.latest_state(ring)
             } else {
-                // Listings and alerts use the present, and must not rest on a peer's word alone.
+                // Omit a host that this daemon has never seen alive itself, and knows only from a peer's history.
+                // Listings and alerts use the present, and must not rest on that alone.
                 continue;
             };
             let figures = ring.values_at_step(step, self.step, self.aggregate_count);
@@ -272,6 +277,8 @@ fn last_change<'a>(events: &[Event<'a>], step: u64) -> Option<Event<'a>> {
 fn state_at<'a>(log: &'a HostLog, presence: &Presence, ring: Option<&HostRingBuffers>, step: u64) -> &'a str {
     let events = log.events();
     let logged = last_change(&events, step).and_then(|event| event.state());
+    // Before its first logged change of state, the host was drained if that change is an undrain. If none is logged,
+    // its latest state is assumed to have held throughout.
     let was_drained_at_first = match events.iter().find(|event| event.state().is_some()) {
         Some(first) => first.kind == EventKind::Undrained,
         None => ring.is_some_and(|ring| ring.state.as_str() == "drained"),

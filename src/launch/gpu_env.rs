@@ -73,6 +73,7 @@ impl SelectedGpus {
         // NVIDIA GPUs are selected by UUID if CUDA's numbers may differ from ours. CUDA has none for MIG instances,
         // renumbers under MPS, and may skip a card that it cannot use: if card 0 is broken, card 1 may become device 0.
         let can_shift_numbers = |card: &Gpu| {
+            // A card that is unusable, or whose state is unknown, is harmless only if all granted GPUs come before it.
             let is_before_card =
                 |gpu: &Gpu| gpu.driver_index.zip(card.driver_index).is_some_and(|(own, other)| own < other);
             (card.unusable.is_some() || card.free.is_none())
@@ -172,6 +173,8 @@ impl SelectedGpus {
             return format!("exec /bin/sh -c '{find}; {export}; {run}' {} '{escaped}'", self.comma_separated_indices());
         }
 
+        // A command that needs no escapes goes between single quotes as it is. Any other is decoded by `/bin/sh`,
+        // because login shells differ in their quoting.
         let variables: Vec<String> =
             self.index_based_env_vars().iter().map(|(name, value)| format!("{name}={value}")).collect();
         let env = format!("exec env {}", variables.join(" "));
@@ -193,7 +196,7 @@ pub(crate) fn is_gpu_selector(name: &OsStr) -> bool {
 }
 
 /// The variables that hide the reserved GPUs of this host from a job, and whether any GPU remains visible.
-/// `reserved_mask` is more recent than `local_host`.
+/// If `reserved_mask` is given, it overrides the reservations in `local_host`, which are older.
 pub(crate) fn env_to_hide_reserved_gpus(
     local_host: &HostView,
     reserved_mask: Option<u32>,

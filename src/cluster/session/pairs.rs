@@ -61,11 +61,14 @@ impl Session {
     pub(super) fn store_peer_key(&mut self, session: SessionId, plaintext: &[u8]) -> Result<Challenge, RejectReason> {
         let (challenge, key) = plaintext.split_first_chunk().ok_or(RejectReason::Malformed)?;
         let key: PublicKey = key.try_into().map_err(|_| RejectReason::Malformed)?;
+        // A host without a key pair sends the default key. Any other derives its session id from its public key.
         let has_key = key != PublicKey::default();
         if has_key != session.has_key() || has_key && SessionId::from_public_key(&key) != session {
             return Err(RejectReason::Malformed);
         }
 
+        // `senders` has the keys of *members*, the peers whose metadata is known, and `peer_keys` those of all others.
+        // A key that either already has is left alone, so that a computed secret is kept.
         if has_key && self.senders.pairwise_key_mut(session).is_none() && self.peer_keys.touch(session).is_none() {
             self.peer_keys.insert(session, PairwiseKeyState::Pending(key));
         }
@@ -100,13 +103,15 @@ impl Session {
         }
         let secret = self.keys.shared_secret(key).ok_or(RejectReason::Malformed)?;
         *key_state = PairwiseKeyState::Agreed(secret);
+        // The cache is not indexed by the secret, so drop any keys that were derived for this session earlier.
         for key in self.keyring.keys() {
             self.key_cache.0.remove(&(session, key.id()));
         }
         Ok(Some(secret))
     }
 
-    /// Decrypts a datagram. Returns the cipher that was used and the plaintext.
+    /// Decrypts a datagram that was encrypted for the session `receiver`, trying each cluster key that has the header's
+    /// key id. Returns the cipher that was used and the plaintext.
     pub(super) fn decrypt_datagram(
         &mut self,
         header: &Header,

@@ -46,6 +46,8 @@ pub(super) struct SshDrainClient {
 }
 
 impl SshDrainClient {
+    /// Decides how to log in and whether to use sudo, by the kind of network that `daemon` belongs to: the demo, one
+    /// that `peermon net up` has deployed, or any other. Fails for a network that another user shares.
     pub fn new(args: &ClientArgs, settings: &LoadedSettings, daemon: &DaemonSelector) -> Result<Self, Failure> {
         if let Some(owner) = daemon.shared_network_owner() {
             let message = format!("only {owner}, who owns this network, may drain or undrain its hosts");
@@ -84,6 +86,8 @@ impl SshDrainClient {
             });
         }
 
+        // In any other network, pass on the port only if an option or the environment has set it. Use sudo unless the
+        // selected daemon answers that it is private.
         let port = match daemon {
             DaemonSelector::OfPort(port) if args.port.is_some() || settings.environment.client_port.is_some() => {
                 Some(*port)

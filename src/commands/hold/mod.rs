@@ -1,4 +1,13 @@
 //! `peermon hold`: the hidden command with which peermon starts its helper processes for jobs, locally or over ssh.
+//!
+//! Each *step* is a subcommand that runs one kind of helper. The main ones are:
+//!
+//! - the *supervisor*, which runs a job's command on its host and relays its streams;
+//! - the *holder* (`Watch`, `Detach`), which renews the job's reservation, and a *standby* that replaces it if it is
+//!   killed;
+//! - the *runner*, which serves the queue of detached jobs, and a *launch* for each job that it tries to start.
+//!
+//! `Shell`, `Login` and `Terminal` replace this process with another program, so they return only on failure.
 
 pub mod args;
 

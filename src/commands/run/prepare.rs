@@ -32,7 +32,7 @@ use crate::model::job::{JobId, JobRequest, Resources};
 use crate::model::parse::size;
 use crate::os::entropy;
 
-/// Three heartbeats.
+/// The shortest `--lost-after`: three of the heartbeats that a job's supervisor sends every second.
 const MIN_HOST_LOST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Enough for 5,000 hosts.
@@ -151,6 +151,7 @@ pub(crate) fn prepare_job<'a>(
     let JobArgs { login, options, config, .. } = args.clone();
     let mut login = LoginSettings::new(&query.settings, SshOptions { login, options, config, ..SshOptions::default() });
     let reuse = ConnectionReuse::new(&query.settings);
+    // On a reused connection, `ssh -G` would take a large part of a short job's time, so its output is cached.
     if reuse.is_some() {
         login.config_cache = sweep::local_directory().ok().map(|path| ConfigCache(path.join("ssh-config")));
     }
@@ -166,7 +167,8 @@ pub(crate) fn prepare_job<'a>(
     let options = LaunchOptions {
         work,
         no_probe: args.no_probe,
-        // Reservations spread the jobs that ask for GPUs or CPUs.
+        // The daemon may choose among the best hosts, so that jobs that start together spread out. This applies only to
+        // a job on one host that asks for no GPUs or CPUs, because reservations already spread those that do.
         may_use_daemon_placement: !uses_concurrent_logins && gpus == 0 && cpus == 0,
         verbose: args.verbose,
         // A forwarded port would outlive the job.

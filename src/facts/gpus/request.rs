@@ -154,7 +154,9 @@ impl GpuRequest {
     pub fn matching_gpu_mask(&self, host: &HostView) -> u32 {
         let gpus = Gpus::from_host_including_unusable(host).unwrap_or_default().list;
         let is_ready = |gpu: &Gpu| self.can_use_now(gpu) == Some(true);
-        // A free GPU that is short of memory must not be asked for: the host would grant it at once.
+        // A caller that waits may also ask for matching GPUs that are not known to be free. A free GPU that is not
+        // ready, as when it is short of memory, is left out: the host would grant it at once, although the job cannot
+        // use it.
         let is_usable_after_waiting =
             |gpu: &Gpu| self.includes_busy_gpus && gpu.free != Some(true) && self.can_use_when_free(gpu) == Some(true);
 
@@ -200,6 +202,7 @@ impl GpuRequest {
             GpuKind::Memory(bytes, _) => available_memory(gpu).map(|available| available >= *bytes),
             GpuKind::Any | GpuKind::Model(_) => Some(true),
         };
+        // A `closed` GPU accepts no further compute process. One failed check decides, even if others are unknown.
         let usability_checks = [self.can_use_when_free(gpu), gpu.free, Some(!gpu.closed), has_enough_memory];
         if usability_checks.contains(&Some(false)) {
             Some(false)

@@ -4,6 +4,10 @@
 //! host's `NextStep`: retry, avoid or exclude the host, or give up. If the job itself may be at fault, as with a
 //! missing program, another host must first pass a *check*, which is a login that starts nothing.
 //!
+//! The `StartMode` says what is searching: a command that the user waits for (`Foreground`), the check of
+//! `run --detach` (`Submission`), the queue with no user present (`Queued`), or `workers`. An *optional login* is one
+//! to this machine, which only lets a detached job outlive the session that submits it.
+//!
 //! A *sweep job* is one that may wait, and is detached or has no terminal as input. A host declines such jobs after
 //! several have failed there. See `docs/internals/dispatch.md`.
 
@@ -105,12 +109,14 @@ pub(crate) struct HostSearch<'a> {
     pub observer: &'a dyn LaunchObserver,
     attempts: Attempts,
     avoided_hosts: AvoidedHosts,
-    /// Until when the first host of the current attempt had been avoided, as known before the login.
+    /// The end of the avoidance of this attempt's first host, read before the login. A later end after the job has
+    /// detached shows that the host has declined another job meanwhile, so its avoidance must stay.
     avoided_until_at_login: Option<u64>,
+    /// The log of where similar jobs were sent and how they fared, which shows whether a failing host is at fault.
     placements: Placements,
     /// The exit code for each host that is excluded for good.
     exit_codes: BTreeMap<NodeId, i32>,
-    /// Set when too many logins have failed, but this host needs none.
+    /// This machine, once so many logins have failed that the job may run only here, where it needs no ssh.
     only_host: Option<NodeId>,
 }
 
@@ -192,7 +198,8 @@ impl<'a> HostSearch<'a> {
             }
 
             self.observer.begin_logins(&connections);
-            // Choose again if a login of another queued job was refused while this one waited.
+            // If a login of another queued job was refused while this one waited, choose again: the code below returns
+            // the grants, and `|_| false` keeps the job's place in every queue.
             if !self.adopt_refused_logins()? {
                 if self.plan.spec.detachment.is_none() {
                     self.placements.add(connections[0].host.id, Stage::Sent);
@@ -334,6 +341,7 @@ impl<'a> HostSearch<'a> {
         // work.
         let hosts: Vec<&HostView> = self.possible_hosts(&table).into_iter().rev().collect();
         let remaining_count = hosts.iter().filter(|host| self.should_check(host)).count();
+        // A foreground job gives up without a check if fewer hosts are left to check than it needs.
         if self.mode() == StartMode::Foreground && remaining_count < self.requester.host_count() {
             return Err(give_up());
         }
@@ -380,7 +388,9 @@ impl<'a> HostSearch<'a> {
                 outcome = self.check_host(host)?;
             }
 
-            // A detached job on several hosts runs ordinary ranks, so a peermon that is too old for the check will do.
+            // `NoSupervisor` can mean that the host's peermon is too old for the check. Outside the foreground, that
+            // will do if the supervisor need not keep the job's log, as for the ranks of a detached job on several
+            // hosts.
             let can_run_rank = self.mode() != StartMode::Foreground
                 && self.plan.spec.log().is_none()
                 && matches!(outcome, JobOutcome::NoSupervisor);

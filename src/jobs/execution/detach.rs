@@ -41,6 +41,7 @@ pub(crate) fn start_supervisor() -> io::Result<()> {
     shell.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
 
     let mut supervisor = shell.args(["hold", "supervise"]).stderr(Stdio::piped()).spawn()?;
+    // This copy is the wait. The pipe closes when the supervisor ends, or detaches and sends its errors to the log.
     io::copy(&mut supervisor.stderr.take().expect("stderr is piped"), &mut io::stderr()).map(drop)
 }
 
@@ -149,6 +150,8 @@ impl DetachedJob {
             job_pipe::close();
         });
 
+        // No store is known if the command never started or the record could not be written. The log then gets the
+        // reason for the end too.
         if let (Some(message), None) = (&end.message, &self.store) {
             log::write_notice(message);
         }
@@ -157,6 +160,7 @@ impl DetachedJob {
         let mut is_first_attempt = true;
         // The first failure is written to the log, so the result is not needed.
         let _ = records::retry_saving_end(&end, || {
+            // A *gap* is output that could not be written to the log. Marking it adds a line that says so.
             let _ = log::mark_gap();
             let result = self.find_store().and_then(|store| store.end(self.record.id, &end));
             if let (true, Err(error)) = (std::mem::take(&mut is_first_attempt), &result) {

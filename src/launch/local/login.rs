@@ -53,6 +53,7 @@ pub(crate) fn hold_command(daemon: &DaemonSelector) -> Command {
     command.env_clear().envs(account_variables());
     command.envs(env::vars_os().filter(|(name, _)| is_inherited(name)));
 
+    // Pass on a socket that the caller has selected, unless it belongs to a network that another user shares.
     if let DaemonSelector::At(DaemonLocation::Socket(socket)) = daemon
         && daemon.shared_network_owner().is_none()
     {
@@ -85,7 +86,9 @@ pub(crate) fn enter_new_session(nice: u8) -> io::Result<()> {
 pub(crate) fn reset_inherited_state() -> io::Result<()> {
     background::close_inherited_files();
 
-    // exec keeps a signal ignored, but restores the default of one that has a handler. Rust does that for PIPE.
+    // Give each ignored signal a handler that has no effect, so that programs started from here get its default action:
+    // exec keeps a signal ignored, but resets one that has a handler. Rust itself resets PIPE for a child. Bit n - 1 of
+    // `ignored` stands for signal n.
     let ignored = Process::myself().and_then(|process| read_status(&process)).map_err(io::Error::other)?.sigign;
     for signal in (1..=64).filter(|signal| ignored >> (signal - 1) & 1 == 1) {
         if signal != SIGPIPE && !FORBIDDEN.contains(&signal) && !RESERVED_SIGNALS.contains(&signal) {

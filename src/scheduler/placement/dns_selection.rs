@@ -91,9 +91,10 @@ impl DnsSelection {
     /// 1. [`Self::exclude_unpublishable_hosts`] has removed the hosts without an address to publish. It has also removed those
     ///    whose sshd is down, unless no other is left: a client cannot tell which address is the last resort.
     /// 2. Of hosts that share their addresses, only the first counts, because the others would add nothing to the name.
-    /// 3. Hosts are tied as for a login, but with the cheapest host that can be published. A stray load ties no server, which is
-    ///    a host with at least 32 CPUs after the cap: at a load of 30 it would beat idle desktops, which the next few logins
-    ///    fill sooner.
+    /// 3. Hosts are tied as for a login, but with the cheapest host that can be published. A host that misses the tie
+    ///    only by a *stray load*, of at most half a task per CPU, is tied too, and those tasks count as users. This
+    ///    does not apply to a *server*, a host with at least 32 CPUs after the ranking has capped implausible counts:
+    ///    at a load of 30 it would beat idle desktops, which the next few logins fill sooner.
     /// 4. Without a count, the name gets half of the hosts that are tied for best. They are enough for a rush of logins, and the
     ///    other half waits for its turn. Fractions are rounded up, and these limits apply in order:
     ///    - at least 5, as in PeerMon 1.1, and at most 16, because more IPv6 addresses would overflow an answer of 512 bytes;
@@ -204,7 +205,7 @@ impl DnsSelection {
         let max_tied_cost = replacement_cost + policy.tie_tolerance();
         match policy {
             // The best of many hosts have low costs, and 15% of those is less than the load varies in a minute. Without
-            // the delta, most runs would change the name (docs/performance.md).
+            // the tie tolerance, most runs would change the name (docs/performance.md).
             Policy::Balanced { .. } => cost <= max_tied_cost * (1.0 + self.hysteresis),
             // Costs that include memory are negative.
             Policy::Classic { .. } => cost <= max_tied_cost + max_tied_cost.abs() * self.hysteresis,

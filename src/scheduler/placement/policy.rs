@@ -10,10 +10,10 @@ const KIB_PER_MIB: u64 = 1024;
 /// MiB per GiB, the unit of the `balanced` cost.
 const MIB_PER_GIB: f64 = 1024.0;
 
-/// PeerMon 1.1's `DEFAULT_CPU_TIE_TOLERANCE`.
+/// PeerMon 1.1's `CPU_DELTA`. The classic policy multiplies the load per core by it.
 const CLASSIC_CPU_MULTIPLIER: f64 = 100.0;
 
-/// The divisor that PeerMon 1.1 derives from `DEFAULT_CPU_TIE_TOLERANCE` to quantise the load.
+/// The divisor that PeerMon 1.1 derives from `CPU_DELTA`. With it, each whole 0.11 of load per core costs 1.
 const CLASSIC_CPU_DIVISOR: f64 = 11.0;
 
 /// A ranking policy.
@@ -174,7 +174,11 @@ fn divide_by_cores(load: f64, cores: u32) -> f64 {
     if cores == 0 { f64::INFINITY } else { load / f64::from(cores) }
 }
 
-/// The sort key of PeerMon 1.1, whose division of whole numbers floors and whose `int()` truncates toward zero.
+/// The sort key of PeerMon 1.1: the load per core in whole steps, the negated memory rounded to `step_kib`, or `memory
+/// / (1 + cpu)`. Memory that rounds to zero counts as a hundredth of a step.
+///
+/// The quotient is rounded as in 1.1, whose division of whole numbers floors. That hundredth is a float there, so its
+/// quotient is truncated toward zero by `int()` instead.
 fn classic_policy_cost(key: ClassicPolicySortKey, step_kib: u64, load: f64, cores: u32, memory_kib: u64) -> Cost {
     let cpu = match cores {
         0 => load,

@@ -350,7 +350,9 @@ impl Protocol for SwimHost {
         match kind {
             SwimMessageKind::Ping(sequence) => self.send(from, SwimMessageKind::Ack(sequence), context),
             SwimMessageKind::PingRequest(target, sequence) => {
-                // Sequence numbers of indirect pings are above those of direct ones.
+                // The helper pings under a number of its own, by which it recognises the ack to forward. 2^40 keeps
+                // that number apart from those of its direct pings. The other terms vary it between pending probes, but
+                // do not make it unique: after an ack has shortened the list, a number can repeat.
                 let local_sequence = (1 << 40) + self.indirect_probes.len() as u64 + self.sequence;
                 self.indirect_probes.push(IndirectProbe {
                     local_sequence,

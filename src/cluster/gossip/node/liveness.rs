@@ -60,7 +60,8 @@ impl Node {
         true
     }
 
-    /// Drops a stored non-neighbour suspicion to make room for a new one.
+    /// Drops the stored suspicion of `id` if it is another host's non-neighbour suspicion, to make room for a received
+    /// one.
     pub(super) fn drop_non_neighbour_suspicion(&mut self, now: Timestamp, id: NodeId) {
         let suspecting_host =
             self.roster.suspected_by(id).filter(|suspecting_host| *suspecting_host != self.components.local_host.id());
@@ -71,8 +72,8 @@ impl Node {
         }
     }
 
-    /// Discards contact made since the suspicion, so that a suspect that answered but never refuted must be heard
-    /// again.
+    /// Forgets that `id` was heard after an unrefuted suspicion of it was raised. Hearing a suspect overrides the
+    /// suspicion on this host, so this lets it take effect again if the suspect has fallen silent without refuting it.
     pub(super) fn rewind_last_heard_to_suspicion(&mut self, id: NodeId) {
         let Some(host) = self.roster.get_mut(id).filter(|host| host.has_unrefuted_suspicion()) else { return };
         let raised_at = host.suspicion.as_ref().map(|stored| stored.created_at);
@@ -194,8 +195,9 @@ impl Node {
     /// Signs `accuser`'s suspicions again with this host's key, if this host is a close ring successor of the suspect.
     ///
     /// `accuser` signed them with the key of its previous session, so a host that missed one would reject it as forged.
-    /// A distant accuser's suspicion is renewed only after its grace period, in which this host has pinged the suspect.
-    /// A dead host needs no suspicion.
+    /// A suspicion that has taken effect is renewed whoever raised it. One that is still in its *grace period*, in
+    /// which the suspect stays available and can refute it, is renewed only if `accuser` is a close successor too. A
+    /// dead host needs no suspicion.
     pub(super) fn renew_suspicions_by(&mut self, now: Timestamp, accuser: NodeId) {
         let cx = self.context(now);
         let mut suspects = Vec::new();

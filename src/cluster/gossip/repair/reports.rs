@@ -82,12 +82,14 @@ impl ReportRepair {
         }
     }
 
-    /// From this time, any tick scans the table.
+    /// The earliest time of the next scan for overdue records, about T/12 after the last. From then on, the scan runs
+    /// in any tick, even one that another timer has caused.
     pub fn tick_window_start(&self) -> Timestamp {
         self.tick_window_start
     }
 
-    /// When a scan needs a tick of its own, because it may find something.
+    /// The time at which the daemon must wake up for a scan, if no other tick has run it. It is later than
+    /// `tick_window_start` while no record can be overdue, which saves an idle daemon those wake-ups.
     pub fn deadline(&self) -> Timestamp {
         self.deadline
     }
@@ -139,7 +141,8 @@ impl ReportRepair {
         let delay = rng.jitter(cx.settings.interval / SCANS_PER_INTERVAL, 5);
         let next_overdue_at = next_overdue_at(cx);
         self.tick_window_start = cx.now.after(delay);
-        // Half a period is the mean delay of a periodic scan.
+        // Wake up half a scan period (`delay`) after the next report becomes overdue, but not before the window opens.
+        // A scan in every period would on average notice the report just as late: by 0.8 s if T is 20 s.
         self.deadline = next_overdue_at.after(delay / 2).max(self.tick_window_start);
         self.metadata_request_backoffs
             .retain(|_, backoff| cx.now.since(backoff.last_request_at) <= BACKOFF_RESET_DELAY);
@@ -154,6 +157,7 @@ impl ReportRepair {
             return;
         }
 
+        // `Look` asks for reports that are newer than the `known` versions, and `WantCards` for metadata records.
         if let Some(owner) = self.take_repeatedly_missed_host(cx, &mut overdue_versions, peer_selector) {
             let to = Destination::Member(owner.id);
             out.push(Effect::Send(to, Message::Look { known: vec![owner] }));

@@ -6,6 +6,9 @@
 //! - The ledger knows the grant, so the holder takes it over or renews it.
 //! - The job has not started, and its grant has expired or was lost. It needs free resources.
 //! - The job is running but unknown, usually because the daemon has restarted.
+//!
+//! GPU masks have one extra bit, the *job slot*. A waiting job that reserves nothing claims it, so that such jobs start
+//! one at a time. In a request's `active_gpu_mask`, it only shows that a job without GPUs is running.
 
 use std::time::Duration;
 
@@ -158,6 +161,7 @@ impl ReservationLedger {
 
         let may_skip_queue = now.since(self.started_at) < RESTART_GRACE_PERIOD + LATE_HOLDER_PRIORITY_PERIOD
             || self.queue.entries.iter().any(|entry| entry.was_granted && entry.request.number == hold.request);
+        // `free` ignores the waiting requests, and `remaining` is what they leave.
         let available_pool_for = |idle_gpu_mask| {
             let plan = self.make_plan(now, idle_gpu_mask);
             if may_skip_queue { plan.free } else { plan.remaining }
@@ -198,6 +202,8 @@ impl ReservationLedger {
         let predates_daemon = u64::from(hold.age_seconds) + 1 >= uptime.as_secs();
         let is_in_restore_period = uptime < RESTART_GRACE_PERIOD || uptime < JOB_RESTORE_PERIOD && predates_daemon;
 
+        // Refuse the job if one of its GPUs has a holder. After the restore period, also refuse it if one may be idle
+        // and is wanted: a waiting request could use it, or it is granted to a job that has not arrived.
         let mut held = 0;
         let mut wanted = self.queue.active_requests().fold(0, |all, other| all | other.demand.fitting);
         for grant in &self.grants {
