@@ -215,6 +215,7 @@ impl Invocation {
 
         let subcommand = self.arguments.first().and_then(|first| first.to_str());
         let known_subcommand = subcommand.filter(|subcommand| {
+            // The first test usually suffices, and avoids the cost of defining all commands.
             Command::has_subcommand(subcommand) || Cli::command().find_subcommand(subcommand).is_some()
         });
         match known_subcommand {
@@ -255,6 +256,7 @@ impl Invocation {
 
     /// The long names of the options on a valid command line whose arguments are `A`.
     pub(super) fn given_options<A: Args>(&self) -> Vec<String> {
+        // Under `peermon`, the first argument is the subcommand, which clap skips as if it were the program's name.
         let mut command = with_case_insensitive_values(A::augment_args(clap::Command::new(self.program.name())))
             .no_binary_name(self.program != Program::Peermon);
         let Ok(matches) = command.try_get_matches_from_mut(&self.arguments) else { return Vec::new() };

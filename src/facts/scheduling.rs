@@ -16,6 +16,7 @@ const QUEUE_STATE_FACT_NUMBER: u32 = 37;
 /// and memory, and lists its jobs.
 const SCHEDULER_PROTOCOL_VERSION: u32 = 1;
 
+/// Any change of the policy is broadcast at once.
 pub(super) const POLICY_FACT: Fact = Fact::optional(
     POLICY_FACT_NUMBER,
     FactKind::Metadata,
@@ -26,6 +27,7 @@ pub(super) const POLICY_FACT: Fact = Fact::optional(
     },
 );
 
+/// Only a change of the GPUs that are set aside is broadcast at once. Other changes wait for the next report.
 pub(super) const QUEUE_STATE_FACT: Fact = Fact::optional(
     QUEUE_STATE_FACT_NUMBER,
     FactKind::Report,
@@ -169,6 +171,7 @@ fn write_numbers(numbers: &[u32]) -> Vec<u8> {
     out.into_bytes()
 }
 
+/// Reads the first `N` integers. Missing ones are 0, and later ones are ignored.
 fn read_numbers<const N: usize>(bytes: &[u8]) -> Option<[u32; N]> {
     let mut reader = Reader::new(bytes);
     let mut numbers = [0; N];

@@ -39,6 +39,8 @@ impl History {
             self.hosts.iter().filter(|(_, ring)| (ring.is_tracked || ring.is_missing) && ring.state.is_alive());
         self.contact.start_step(self.step, live_hosts.map(|(id, _)| *id));
 
+        // `NoGpuInLab` is the lowest `NoGpu` of all live hosts. It is stored with the metrics of the `observer`, which
+        // is this host, or the first live one if this host's id is unknown.
         let mut observer = self.contact.local_id();
         let mut no_gpu_in_lab: Option<f64> = None;
         let mut newcomers = Vec::new();
@@ -52,6 +54,8 @@ impl History {
             if self.is_stored_under(host.id, &host.name) {
                 self.record_live_host(&host, &mut no_gpu_in_lab);
             } else {
+                // A host with a new id or name may be a known one that has changed its address, so it is recorded only
+                // after that has been checked.
                 newcomers.push(host);
             }
         }
@@ -78,6 +82,8 @@ impl History {
             return;
         }
 
+        // `sampled_end` is the step after the previous sample. The next sample was due in that step, unless a
+        // simulation samples less often.
         let due_step = self.sampled_end + self.steps_per_sample - 1;
         let was_absent = self.step > due_step + SKIPPED_STEPS_MAX;
         let bridged = self.sampled_end..if was_absent { due_step } else { self.step };
@@ -88,6 +94,8 @@ impl History {
             return;
         }
 
+        // Start over as after a restart. Unless a stop of the daemon was recorded, the host is assumed to have been
+        // suspended.
         self.absence.get_or_insert((due_step, Stop::Suspend));
         self.startup_end_step = self.step + STARTUP_STEPS;
         self.table_complete_step = None;
@@ -226,12 +234,14 @@ impl History {
     }
 
     /// Marks this step as down for the tracked hosts without a sample, and for all others too once the table is
-    /// complete. A host that vanishes from the table while it is alive first gets 30 s to return, and is then logged as
-    /// dead.
+    /// *complete*: 30 s after the first peer was seen alive since the last absence. A host that vanishes from the table
+    /// while it is alive first gets 30 s to return, and is then logged as dead.
     fn record_missing_hosts(&mut self) {
         let step = self.step;
         let is_table_complete = self.table_complete_step.is_some_and(|complete| step >= complete);
         if is_table_complete {
+            // `coverage` holds the steps in which the whole lab was observed. After a gap in it, look for history to
+            // fetch from the peers.
             if self.coverage.end() < step {
                 self.backfill.review();
             }

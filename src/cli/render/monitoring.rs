@@ -100,6 +100,7 @@ impl HostCountCheck {
         problems: &[(&HostName, Problem)],
     ) -> String {
         let Self { label, count, total, warning_threshold, critical_threshold } = self;
+        // The format is `label=value;warning;critical;min;max`. A threshold of `9:` alerts below 9.
         let perf_data = format!("{label}={count};{warning_threshold}:;{critical_threshold}:;0;{total}");
 
         let mut text = format!("{count} of {total} hosts {label}{}", format_list("down", down_hosts));

@@ -14,7 +14,7 @@ const MAGIC: u8 = 0xb5;
 /// The wire version, incremented when older hosts could not read the rest.
 const VERSION: u8 = 2;
 
-/// The highest version that is attributed to a newer peermon. Higher values are noise.
+/// A version up to this much above ours is attributed to a newer peermon. Higher values are noise.
 const NEWER_VERSION_GAP_MAX: u8 = 16;
 
 /// Magic, version, kind, key id, session, counter.

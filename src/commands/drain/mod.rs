@@ -45,6 +45,7 @@ pub fn run(args: &DrainArgs, console: &Console) -> Result<Exit, Failure> {
     }
 
     targets::reject_unquoted_time(args.until.as_deref(), &args.words)?;
+    // Without `--reason`, the last word is the reason and the others are hosts: `drain lab1 lab2 repair`.
     let (raw_reason, host_args) = match (&args.reason, args.words.split_last()) {
         _ if args.list => return print_drained_hosts(&args.words, &local_daemon, console),
         (Some(reason), _) => (reason, &args.words[..]),
@@ -61,6 +62,8 @@ pub fn run(args: &DrainArgs, console: &Console) -> Result<Exit, Failure> {
     let until = args.until.as_deref().map(time::parse_future_time).transpose()?;
 
     let table = local_daemon.fetch_table_if_running()?;
+    // Catch a forgotten reason or missing quotes, which would turn a host into the reason or words of the reason into
+    // hosts.
     if args.reason.is_none() {
         targets::reject_implausible_reason(raw_reason, &hosts, table.as_ref())?;
     }

@@ -77,6 +77,7 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
 
 /// Names those of `hosts` that are down and have GPUs, or may have some because their readings are lost.
 fn report_down_hosts(hosts: &[&HostView], table: &HostTable, console: &Console) {
+    // A suspect host is not named, because its GPUs are still listed.
     let down_hosts = hosts.iter().filter(|host| host.state != HostState::Suspect && is_down(host, table));
     let gpu_hosts = down_hosts
         .filter(|host| host.lacks_readings() || Gpus::from_host(host).is_some_and(|gpus| !gpus.list.is_empty()));

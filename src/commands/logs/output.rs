@@ -14,7 +14,10 @@ const BLOCK_BYTES: usize = 4 << 20;
 /// Clones share their state, because a remote log arrives on another thread.
 #[derive(Clone)]
 pub(super) struct LogOutput {
+    /// Omits what was already printed for earlier attempts of a retried job. The attempts append to the same path, so a
+    /// later log may begin with an earlier one.
     repeats: Arc<Mutex<RepeatFilter>>,
+    /// Whether to omit the states of a progress bar that the terminal would overwrite at once.
     shortens_progress_bars: bool,
 }
 
@@ -23,6 +26,7 @@ impl LogOutput {
         Self { repeats: Arc::default(), shortens_progress_bars: args.lines.is_some() && io::stdout().is_terminal() }
     }
 
+    /// Collects the output in large blocks, because progress bars are shortened only within one write.
     pub fn writer(&self) -> BufWriter<Self> {
         BufWriter::with_capacity(BLOCK_BYTES, self.clone())
     }

@@ -169,7 +169,9 @@ impl HealthCheckState {
     }
 }
 
-/// Returns a program's result and the time until its next run.
+/// Returns a program's result and the time until its next run. The result is `Ok(None)` if the check passes,
+/// `Ok(Some(..))` for a problem of the host, and `Err` if the check itself has failed. `warning` is set if the
+/// program's `# every:` line is invalid.
 fn run_program(
     path: &Path,
     warning: &mut Option<String>,

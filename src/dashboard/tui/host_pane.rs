@@ -64,7 +64,8 @@ impl Panel {
     }
 }
 
-/// If room is short, the warnings come first, then the charts. Returns whether the list of consumers is complete.
+/// Draws the warnings, the charts and the usage panels. If room is short, they get it in that order. Returns whether
+/// the panel of consumers is shown in full, so that the text of the details need not repeat it.
 pub(super) fn draw(
     host: &HostView,
     extras: Option<&HostExtras>,
@@ -102,7 +103,8 @@ pub(super) fn draw(
     lists_all_consumers
 }
 
-/// The panels below the charts, each with its column of `area`.
+/// The panels below the charts, each with its column of `area`. The consumers are on the left, and the GPUs on the
+/// right. The system panel replaces the GPUs if there are none, and is otherwise shown between the two in a wide area.
 fn usage_panels(host: &HostView, notes: &str, area: Rect, theme: Theme) -> Vec<(Panel, Rect)> {
     let halves = Layout::horizontal([Constraint::Fill(1); 2]);
     let [mut left, mut right] = halves.areas(area);

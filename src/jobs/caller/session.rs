@@ -87,10 +87,12 @@ impl Session {
         }
     }
 
-    /// Ends the session and returns ssh's exit code. Unless the session `is_abandoned`, it first gets time to end by
-    /// itself. Its connection stays in the pool only if the code is 0.
+    /// Ends the session and returns ssh's exit code, or `None` if there is none, as for a local supervisor. Unless the
+    /// session `is_abandoned`, it first gets time to end by itself. Its connection stays in the pool only if the code
+    /// is 0.
     ///
-    /// `wait_for_eof` waits briefly for the end of the error stream.
+    /// `wait_for_eof` waits briefly for the end of the error stream. That end shows that ssh or the supervisor has
+    /// finished, and that its last messages have been read.
     pub fn close(self, is_abandoned: bool, wait_for_eof: impl Fn()) -> Option<i32> {
         let (code, slot) = match self {
             Self::Login(mut ssh, slot) => {

@@ -72,7 +72,8 @@ impl JobPriority {
     pub fn apply_nice(&self, requested: u8) -> io::Result<()> {
         if self.min_nice > 0 {
             setpriority_process(None, getpriority_process(None)?.max(self.min_nice.into()))?;
-            // This fails if the process already leads its session, as it does unless the login shell has forked.
+            // Start a session, because the session's nice value is set below only if this process leads it. The call
+            // fails if the process already does, which is the case unless the login shell has forked.
             let _ = setsid();
         }
 
@@ -98,6 +99,9 @@ impl JobPriority {
     }
 }
 
+/// Unless `kill_jobs_first` decides, a job is the first victim if it is a worker, or if another user is at the console
+/// and the host does not ignore that. Any other job gets the default score, but keeps the inherited one if it shares
+/// its submitter's unit.
 fn choose_oom_score(spec: &JobSpec, settings: &FileSettings) -> Option<i16> {
     let machine = LocalMachine::new(Path::new("/proc"), SystemdSlice::Host);
     let is_worker = matches!(spec.role, JobRole::Worker { .. });

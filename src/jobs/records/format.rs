@@ -59,7 +59,8 @@ impl JobRecord {
 pub(crate) struct SubmissionDetails {
     /// Unix time, in microseconds.
     pub at_micros: u64,
-    /// The same by the clock of the store's file system, or 0 if there was no store yet. Earlier releases omit it.
+    /// The same by the clock of the file system that holds the records (the *store*), or 0 if their directory did not
+    /// exist yet. Earlier releases omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store_time_micros: Option<u64>,
     /// Always 0 in new records. Earlier releases require it, and group the jobs of one submission loop by it.
@@ -74,7 +75,8 @@ pub(crate) struct SubmissionDetails {
     pub options: Vec<String>,
 }
 
-/// The id that a rerun of `id` gets. A record can be created only once, so no job is rerun twice.
+/// The id that a rerun of `id` gets: a hash of `id`, and so the same for every attempt to rerun it. A record can be
+/// created only once, so no job is rerun twice.
 pub(crate) fn rerun_id(id: JobId) -> JobId {
     JobId::from_random((id.as_u64() + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 8)
 }
@@ -195,7 +197,8 @@ pub(crate) enum JobProgress {
     Ended(Option<StartRecord>, EndRecord),
 }
 
-/// The contents of `start.json`.
+/// The contents of `start.json`. A job that ends before it starts has its end there. The file is created only once, so
+/// this also prevents a later start.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "lowercase", tag = "event")]
 pub(super) enum StartOrEndRecord {

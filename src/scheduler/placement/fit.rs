@@ -44,7 +44,8 @@ struct Fit {
     /// The contention if [`Room::usually_busy`] comes true.
     usual_contention: u64,
     has_pending_work: bool,
-    /// One for each step down in the clock, and for each doubling of the hosts that the job needs at this many ranks each.
+    /// The speed class (0 for the fastest clock), plus one for each doubling of the hosts that the job needs at this
+    /// many ranks each. For 32 ranks, an offer of 16 adds 1, and an offer of 4 adds 3.
     slowness: u32,
     /// Pending work decays, so this prefers the host that was least recently in a host file, whose job may yet start.
     pending_hundredths: u32,
@@ -66,6 +67,7 @@ struct Room<'a> {
     cpus: u32,
     /// The cores, which are hardware threads if the job counts those.
     cores: u32,
+    /// The CPUs that are in use or reserved, from `busy_cpus`.
     busy: u32,
     /// Like `busy`, but at least the load average if that exceeds half the CPUs, because its tasks may only be pausing.
     usually_busy: u32,
@@ -215,7 +217,8 @@ fn choose_slots<'a>(rooms: &[Room<'a>], total: u32, may_split_hosts: bool, is_ex
         if offer.slots < room.whole.rank_count() {
             offers.push(Reverse(room.offer(offer.index, room.next_slot_count(offer.slots))));
         }
-        // If this offer fits badly, prefer an unused host on which just the remainder fits better.
+        // If this offer fits badly, an unused host may fit better when it takes only the slots that are still missing.
+        // That host then completes the job.
         if is_exact && !may_split_hosts && (offer.fit.contention > UNCONTENDED || offer.fit.has_scarce_memory) {
             offer = offer_for_remainder(rooms, &assigned, shortfall).map_or(offer, |other| other.min(offer));
         }

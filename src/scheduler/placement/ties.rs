@@ -75,12 +75,14 @@ pub(super) fn set_stray_tasks(hosts: &mut [RankedHost<'_>], tolerance: f64) {
     }
 }
 
+/// Divides by the CPU count that the host reports. `ranked.cores` is that count after a cap against false reports.
 fn load_per_cpu(ranked: &RankedHost<'_>) -> f64 {
     let load = f64::from(ranked.host.load1_hundredths.unwrap_or(0)) / 100.0;
     load / f64::from(ranked.host.cores.unwrap_or(0).max(1))
 }
 
-/// Hosts with fewer CPUs than this are the smallest; see `SMALL_HOSTS_CPU_PERCENT`.
+/// The CPU count below which a host is one of the smallest; see `SMALL_HOSTS_CPU_PERCENT`. With two idle hosts of 4
+/// CPUs and two of 32, it is 32, because the small ones have only 8 of the 72 CPUs.
 fn smallest_needed_size(hosts: &[RankedHost<'_>]) -> u32 {
     let mut cpus_by_size: BTreeMap<u32, u64> = BTreeMap::new();
     for ranked in hosts {
@@ -127,7 +129,8 @@ pub(super) fn order_ties<'a, K: Ord>(
     preference: impl Fn(&RankedHost<'a>, &mut SeededRng) -> K,
 ) -> Vec<RankedHost<'a>> {
     let mut by_cost = hosts.iter().map(|ranked| ranked.cost.total()).zip(0..).peekable();
-    // Hosts whose cost ties them from the start, as in an idle lab, need no second order.
+    // The hosts before `first_untied` are tied by cost from the start, as in an idle lab. Only the others need to be
+    // listed by tie cost and by stray tasks too.
     let first_untied = hosts.partition_point(|ranked| ranked.cost.total() <= hosts[0].cost.total() + tolerance);
     let mut by_tie_cost: Vec<(f64, usize)> =
         (first_untied..hosts.len()).filter_map(|index| Some((hosts[index].tie_cost?, index))).collect();

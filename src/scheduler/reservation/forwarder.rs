@@ -79,8 +79,9 @@ impl OutgoingClaim {
         self.claim == other.claim && intent(self) == intent(other)
     }
 
-    /// Whether the host will send a wake-up when this refusal no longer holds. The claim must wait there for some
-    /// device. A host that is ready (a shortfall of zero) or says to retry soon must be asked again.
+    /// Whether the host will send a wake-up when this refusal no longer holds. That requires a claim with details that
+    /// waits in the host's queue for GPUs or the job slot (the bits of `fitting`). A host that lacks nothing for the
+    /// claim (a shortfall of zero) or says to retry soon must be asked again.
     fn is_cacheable_refusal(&self, answer: ClaimAnswer, details: AnswerDetails) -> bool {
         let is_queued = self.details.is_some() && self.claim.waits && self.claim.fitting != 0;
         is_queued
@@ -102,6 +103,7 @@ impl ClaimForwarder {
         match self.claims.get_mut(&key) {
             Some(tracked_claim) if tracked_claim.outgoing.is_same_request_as(outgoing) => {
                 let age = now.since(tracked_claim.sent_at);
+                // Older clients use random request numbers, which do not decode.
                 let is_old_client = RequestId::decode(outgoing.claim.request).is_none();
                 // Unless an arm returns, the claim is sent again.
                 match tracked_claim.state {
@@ -126,6 +128,7 @@ impl ClaimForwarder {
                     ClaimState::Sent | ClaimState::Answered(..) | ClaimState::Refused(..) | ClaimState::Granted => {}
                 }
             }
+            // Without room to track it, a new claim is refused here. A cancellation is still sent, but only once.
             None if is_full => {
                 if outgoing.claim.count == 0 {
                     self.outbox.push(outgoing.clone());
@@ -179,6 +182,8 @@ impl ClaimForwarder {
     /// as the grant can last, so that it arrives when a partition ends.
     pub fn tick(&mut self, now: Timestamp) {
         self.claims.retain(|(_, request), tracked_claim| {
+            // A collected grant is remembered while its *holder*, the job's process on the target, may still arrive, so
+            // that it can be cancelled if the client dies first.
             let is_awaiting_holder = tracked_claim.state == ClaimState::Granted && expects_holder(*request);
             let is_releasing_grant = tracked_claim.was_granted && tracked_claim.outgoing.claim.count == 0;
             let lifetime = if is_awaiting_holder || is_releasing_grant { JOB_START_TIMEOUT } else { CLAIM_LIFETIME };

@@ -77,11 +77,15 @@ pub struct ReservationLedger {
     late_holder_priority_until: Timestamp,
     grants: Vec<Grant>,
     queue: Queue,
-    /// Refers to `queue` by index, so it is outdated between `advance` and `replan`.
+    /// One *allotment* per waiter: whether it can be served, and what it keeps from those behind it. It refers to
+    /// `queue` by index, so it is outdated between `advance` and `replan`.
     plan: Plan,
     finished_requests: VecDeque<u64>,
+    /// Each user's current and recent share of the host. The queue serves the lowest share first.
     usage: UsageAccounts,
+    /// The time for which each user may still waste GPUs, for example by leaving a grant unused.
     credits: GpuTimeCredits,
+    /// Pauses all setting aside once resources have been idle for too long in vain.
     set_aside_limiter: SetAsideTimeLimiter,
 }
 
@@ -149,6 +153,8 @@ impl ReservationLedger {
     /// Records the GPUs that other peermon networks on this machine have reserved, and drops unclaimed grants of them.
     pub fn set_other_network_gpus(&mut self, now: Timestamp, gpu_mask: u32) {
         self.advance(now);
+        // GPUs that another network has just given up count as released, and a new sample must show whether they are
+        // idle.
         let unlocked_gpu_mask = std::mem::replace(&mut self.measured.other_network_gpu_mask, gpu_mask) & !gpu_mask;
         if unlocked_gpu_mask != 0 {
             self.measured.record_release(now, unlocked_gpu_mask);
@@ -203,6 +209,7 @@ impl ReservationLedger {
             let demand = &self.queue.entries[*index].request.demand;
             let busy_gpus = demand.fitting & self.measured.installed_gpu_mask & !self.plan.free.devices;
             SetAsideRequest {
+                // An empty pool lacks everything, so this is the share of the host that the whole request needs.
                 share: self.missing_resource_share(Pool::default(), demand),
                 awaited_gpu_mask: if allotment.available.lacks_devices(demand) { busy_gpus } else { 0 },
             }
@@ -232,6 +239,7 @@ impl ReservationLedger {
         }
     }
 
+    /// Updates the users' shares and the set-aside limiter from the current grants, and then makes a new plan.
     fn replan(&mut self, now: Timestamp) {
         let grants = self.grants.iter().filter(|grant| !grant.is_empty());
         let holdings = grants.flat_map(|grant| grant.charged_users().map(|user| (user, grant.holdings())));

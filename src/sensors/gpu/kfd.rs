@@ -23,6 +23,7 @@ pub(super) fn read_gpu_nodes(machine: &LocalMachine) -> Vec<KfdTopologyNode> {
         let gpu_id = read_number(&path.join("gpu_id")).filter(|id| *id != 0)?;
         let property = |key: &str| read_value_for_key(&path.join("properties"), key)?.parse::<u64>().ok();
         let domain = property("domain ").unwrap_or(0);
+        // `location_id` holds the bus (8 bits), device (5) and function (3): 0x4308 becomes `0000:43:01.`.
         let pci_device =
             property("location_id ").map(|id| format!("{domain:04x}:{:02x}:{:02x}.", id >> 8, (id & 0xff) >> 3));
         Some(KfdTopologyNode { gpu_id, render_minor: property("drm_render_minor "), pci_device })

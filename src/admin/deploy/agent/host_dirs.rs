@@ -86,6 +86,7 @@ impl HostDirs {
             .find_client_sockets(client_port)
             .find_map(|socket| fetch_status(&DaemonSelector::At(DaemonLocation::Socket(socket))).ok())?;
 
+        // The status does not show which files and build the daemon has loaded, so those fields stay empty.
         let ports = Ports { gossip: status.port.try_into().ok()?, client: client_port };
         let daemon =
             DeployedDaemon { version: status.software.into(), ports, files: String::new(), saying: None, build: None };
@@ -149,7 +150,8 @@ impl HostDirs {
             let _ = fs::remove_file(dir.join(PID_AND_PORTS_FILE));
             let _ = fs::remove_dir(dir);
 
-            // Remove the parent directories too, unless other hosts with the same home use them.
+            // Remove the two parents too (normally `~/.local/state/peermon` and `~/.local/state`) if they are empty.
+            // Other hosts with the same home may still use them.
             if let Some(parent) = dir.parent().filter(|parent| parent.ends_with("peermon")) {
                 for dir in parent.ancestors().take(2) {
                     let _ = fs::remove_dir(dir);

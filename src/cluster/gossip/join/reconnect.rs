@@ -160,7 +160,8 @@ impl Reconnector {
     pub fn handle_unknown_sender(&mut self, cx: &GossipContext, source: SocketAddr, out: &mut Effects) {
         let has_peers = cx.live_set.live_ids.iter().any(|id| *id != cx.local_id);
         if (!has_peers || cx.is_isolated) && self.unknown_sender_rate_limit.try_take(cx.now) {
-            // Everything except replies is sent from the listening port plus one.
+            // Guess the sender's listening port. Replies come from that port, and everything else from the next one. A
+            // datagram from our own port number is taken for a reply, because hosts usually share the number.
             let port = if source.port() == cx.endpoint.port { source.port() } else { source.port().saturating_sub(1) };
             out.push(Effect::SendHello(SocketAddr::new(source.ip(), port)));
         }

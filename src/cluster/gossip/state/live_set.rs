@@ -28,7 +28,7 @@ pub(crate) struct LiveSet {
     pub live_ids: Vec<NodeId>,
     /// `live_ids` without suspect and unreachable hosts. Failure detection chooses its peers from these.
     pub responsive_ids: Vec<NodeId>,
-    /// The group prefix length.
+    /// How many leading bits of a host's id select its broadcast group.
     pub prefix_bits: u8,
     /// The median interval of the live hosts.
     pub median_interval: Duration,
@@ -44,7 +44,7 @@ pub(crate) struct LiveSet {
 /// A host's state at the last refresh.
 #[derive(Clone, Copy, Debug, Default)]
 struct TrackedState {
-    /// Whether it is absent and being retried.
+    /// Whether it is suspect, dead or has left.
     is_absent: bool,
     /// The last logged state.
     logged_state: Option<HostState>,
@@ -80,12 +80,12 @@ impl LiveSet {
         self.deadline = self.deadline.min(self.refreshed_at.after(REFRESH_DEBOUNCE));
     }
 
-    /// From this time, any step refreshes the set.
+    /// From this time, a refresh is made if the node is awake anyway.
     pub fn earliest_refresh_time(&self) -> Timestamp {
         self.earliest_refresh_time.min(self.deadline)
     }
 
-    /// When a refresh needs a tick of its own.
+    /// When the node must wake up for a refresh.
     pub fn deadline(&self) -> Timestamp {
         self.deadline
     }
@@ -125,6 +125,7 @@ impl LiveSet {
                 continue;
             }
 
+            // Find the host's state at the previous refresh. Both lists are sorted by id, so one pass suffices.
             while previous.next_if(|(other, _)| *other < id).is_some() {}
             let tracked_state = previous.next_if(|(other, _)| *other == id).map(|(_, tracked_state)| *tracked_state);
             let verified_metadata = if host.is_verified() { host.metadata.as_ref() } else { None };
@@ -139,6 +140,8 @@ impl LiveSet {
             let state = self.state_of(now, host, id == local_id);
             *counter_for_state(&mut live_set.counts, state) += 1;
 
+            // A suspicion takes effect after a grace period, in which the host can refute it, and is logged
+            // `SUSPICION_LOG_DELAY` later. Schedule a refresh for whichever of these times comes next.
             let grace_deadlines =
                 host.suspicion_grace_end().into_iter().flat_map(|end| [end, end.after(SUSPICION_LOG_DELAY)]);
             let next_grace_deadline = grace_deadlines.filter(|end| *end > now).min();

@@ -8,7 +8,8 @@ use super::roster::Roster;
 const UNKNOWN_RECORD_BYTES_MAX: usize = 1_024;
 
 impl Roster {
-    /// A host's latest report and its records of unknown kinds.
+    /// A host's latest report and its records of *unknown kinds*, which a newer version has defined and this one only
+    /// passes on.
     pub fn latest_records(&self, now: Timestamp, id: NodeId) -> Vec<Aged<Record>> {
         let Some(host) = self.get(id) else { return Vec::new() };
         let relayable_unknown_records = host
@@ -43,7 +44,7 @@ impl Roster {
         records
     }
 
-    /// The suspicion of `id`, if it is active locally.
+    /// The unrefuted suspicion of `id`, unless this host has heard `id` directly since it was raised.
     pub fn suspicion_of(&self, now: Timestamp, id: NodeId) -> Option<Aged<Record>> {
         self.get(id).filter(|host| host.is_suspected())?;
         self.unrefuted_suspicion_of(now, id)
@@ -63,7 +64,8 @@ impl Roster {
     }
 }
 
-/// Limits unknown record kinds in a response. They are also broadcast with every report.
+/// Drops the records of unknown kinds that do not fit in `UNKNOWN_RECORD_BYTES_MAX`. The receiver still gets them
+/// later, because they are broadcast with every report.
 pub(crate) fn limit_unknown_records(records: &mut Vec<Aged<Record>>) {
     let mut bytes_left = UNKNOWN_RECORD_BYTES_MAX;
     records.retain(|record| {

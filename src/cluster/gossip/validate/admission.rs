@@ -31,10 +31,13 @@ pub(crate) fn check_admission(
 ) -> AdmissionDecision {
     let host = cx.roster.get(record.id());
     let expiry = cx.expiry_thresholds_of(record.id());
+    // Only the age of the stored records counts here, so a suspected host can be live.
     let is_live = host.is_some_and(|host| {
         host.newest_record_at().is_some_and(|created_at| cx.now.since(created_at) <= expiry.dead_age())
     });
     let time_since_alive = cx.now.since(last_alive_time);
+    // Incarnations start as the Unix time. One that is over a year ahead is refused if our clock is set, so that a host
+    // can always supersede a forged record of itself.
     if record.version().incarnation > cx.clock.max_incarnation(cx.now) {
         return AdmissionDecision::Denied;
     }
@@ -71,6 +74,8 @@ fn has_usable_addresses(cx: &GossipContext, metadata: &HostMetadata, sender: &Se
     is_usable(&metadata.endpoint.address) && metadata.more_addresses.iter().all(is_usable)
 }
 
+/// Whether the advertised address is in `valid_ips`, and the address and port are neither our own nor different from
+/// those stored under the same id.
 fn is_endpoint_allowed(cx: &GossipContext, metadata: &HostMetadata) -> bool {
     let address = metadata.endpoint.address;
     let stored =
