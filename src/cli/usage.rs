@@ -97,6 +97,7 @@ fn usage_failure(error: &Error, command: &Command, path: &str) -> Failure {
             let names = visible_options.filter_map(Arg::get_long).chain(["help"]).collect();
             suggest_similar_name(input, names).map(|name| format!("--{name}"))
         }),
+        // A user who types `cpus` means `cores`, although `gpus` is closer in spelling.
         ErrorKind::InvalidValue if argument == "--fields" && value.eq_ignore_ascii_case("cpus") => {
             Some("cores".to_owned())
         }
@@ -117,7 +118,8 @@ fn suggest_similar_name<'a>(input: &str, mut names: Vec<&'a str>) -> Option<&'a 
     if let [only_match] = names.iter().filter(|name| name.starts_with(&input)).collect::<Vec<_>>()[..] {
         return Some(only_match);
     }
-    // Two edits turn a short word into an unrelated one: `stop` into `show`.
+    // Allow a word of up to five letters only one edit, because two turn `stop` into `show`. `cpus` is exempt, because
+    // `closest_match` treats it as a synonym of `cores`.
     closest_match(&input, &names)
         .filter(|name| input.len() > 5 || input == "cpus" || strsim::osa_distance(&input, name) <= 1)
 }

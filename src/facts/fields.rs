@@ -68,7 +68,8 @@ pub enum Unit {
 }
 
 impl Unit {
-    /// Whether it is compared as a number.
+    /// Whether filters compare it as a number. GPU lists and the two kinds of map are compared by their number of
+    /// entries.
     #[must_use]
     pub fn is_number(self) -> bool {
         !matches!(self, Self::Text | Self::State | Self::TextList | Self::Labels | Self::Flag | Self::ConsumerList)

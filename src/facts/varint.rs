@@ -14,7 +14,8 @@ pub(super) fn read(bytes: &[u8]) -> Option<u32> {
     Some(bytes.iter().fold(0, |number, byte| number << 8 | u32::from(*byte)))
 }
 
-/// A one-byte logarithmic encoding of sizes, with four steps per doubling: 1 MiB, 1.19, 1.41, 1.68, 2, … Values are
+/// A one-byte logarithmic encoding of sizes, with four steps per doubling. Code 0 stands for anything below 1 MiB, and
+/// reads as zero. The scale starts at code 1: codes 1 to 5 are 1, 1.19, 1.41, 1.68 and 2 MiB. Sizes on the scale are
 /// rounded down by up to a sixth.
 pub(super) mod amount {
     /// The code of an unknown size.
@@ -28,7 +29,8 @@ pub(super) mod amount {
 
     pub fn write(bytes: Option<u64>) -> u8 {
         bytes.map_or(UNKNOWN_SIZE_CODE, |bytes| {
-            // Skips the doublings above that of `bytes`, because this runs for every sample.
+            // Find the highest code whose size does not exceed `bytes`. For speed, search down from the last code of
+            // its doubling: 3 MiB lies in the second doubling, whose codes are 5 to 8.
             let doublings = (bytes >> 20).checked_ilog2().map_or(0, |log| log as u8 + 1);
             (0..=SIZE_CODE_MAX.min(4 * doublings)).rev().find(|code| size_code_to_bytes(*code) <= bytes).unwrap_or(0)
         })

@@ -23,6 +23,8 @@ impl History {
         namesakes.max_by_key(|id| self.last_step_of(*id)).unwrap_or(id)
     }
 
+    /// The time of the host's latest sample. `logs` has every host, but `hosts` only those that were up in the last
+    /// day, so this is `None` for the others, and sorts first.
     fn last_step_of(&self, id: NodeId) -> Option<u64> {
         self.hosts.get(&id).map(|ring| ring.last_step)
     }
@@ -42,7 +44,8 @@ impl History {
         }
 
         let mut ids = self.latest_ids();
-        // A namesake that is running keeps its past.
+        // If the host under the old id was recorded in this very sample, two running hosts share the name. The history
+        // then stays where it is.
         ids.retain(|_, id| !self.hosts.get(id).is_some_and(|ring| ring.is_tracked && ring.last_step == self.step));
         for host in newcomers {
             let Some(old_id) = ids.remove(&host.name) else { continue };

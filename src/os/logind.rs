@@ -112,6 +112,8 @@ pub fn move_to_own_scope() -> io::Result<()> {
     let manager = ["org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager"];
     let mut busctl = Command::new("busctl");
     busctl.env("XDG_RUNTIME_DIR", runtime_dir()).args(["--user", "call"]).args(manager);
+    // After the D-Bus signature come the scope's name, the mode `fail`, two properties (`PIDs`, an array of one id, and
+    // `OOMPolicy`, a string), and zero auxiliary units.
     busctl.args(["StartTransientUnit", "ssa(sv)a(sa(sv))", &scope, "fail"]);
     busctl.args(["2", "PIDs", "au", "1", &pid, "OOMPolicy", "s", "continue", "0"]);
     let reply = tool::run_ignoring_status(&mut busctl, tool::DEFAULT_TIMEOUT)?;
@@ -152,6 +154,8 @@ pub fn desktop_logout_warning(other_pid: Option<i32>) -> Option<&'static str> {
         !fs::File::create_new(runtime_dir().join(name)).is_err_and(|error| error.kind() == ErrorKind::AlreadyExists)
     };
 
+    // Without lingering, everything under the user's service manager ends at the last logout. With it, the remaining
+    // risk is that this process cannot start programs outside its desktop's unit.
     let is_on_desktop = is_under_user_manager(&read_cgroup("self"));
     if !is_on_desktop && !other_pid.is_some_and(|pid| is_under_user_manager(&read_cgroup(&pid.to_string()))) {
         None

@@ -1,7 +1,9 @@
 //! Encodes a holder's request and its answer in the client protocol, and the list of GPU processes. A *holder* is the
 //! process that keeps a reservation alive while its job runs.
 //!
-//! Masks have one bit for each of 16 GPUs. The next bit, `Claim::JOB_SLOT`, stands for a job without GPUs.
+//! Masks have one bit for each of 16 GPUs. The next bit, `Claim::JOB_SLOT`, stands for a job without GPUs. The
+//! comparisons below therefore test bits: a mask below `JOB_SLOT` has only GPU bits, and `<=` also allows the job
+//! slot's bit alone, but not together with a GPU.
 
 use crate::model::Claim;
 use crate::model::cbor::{CborError, Reader, Writer};
@@ -53,6 +55,7 @@ pub(super) fn write_answer(out: &mut Writer, answer: HoldReservationAnswer) {
     fields.into_iter().for_each(|field| out.uint(field));
 }
 
+/// Reads an answer that concerns only GPUs, in which a held reservation must have at least one.
 pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<HoldReservationAnswer, CborError> {
     match read_job_hold_answer(reader)? {
         HoldReservationAnswer::Held { devices: 0, .. } => Err(CborError::OutOfRange),

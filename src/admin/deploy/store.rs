@@ -112,6 +112,7 @@ impl DataDir {
     /// Loads the saved network, or an empty one.
     pub fn load_network(&self) -> Result<SavedNetwork, Failure> {
         let path = self.network_file();
+        // NFS may cache the absence of a file that another host has since created, so check before believing it.
         let text = match nfs::confirm_missing(&path, fs::read_to_string) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(SavedNetwork::default()),
@@ -182,6 +183,7 @@ impl DataDir {
 
     /// Removes the files that `peermon net up` installed on this host.
     pub fn purge_host_files(&self) {
+        // `home` is the marker by which `bootstrap.sh` recognises hosts that share a home directory.
         let mut files = vec![self.executable(), self.key_file(), self.seed_file(), self.0.join("home")];
         files.extend(self.command_links());
         let programs = fs::read_dir(self.0.join("bin")).into_iter().flatten().flatten();

@@ -27,6 +27,8 @@ const WRONG_SUBCOMMAND_HINTS: [(&[&str], &str); 4] = [
 /// Expands host lists and removes duplicates.
 pub(super) fn parse_hosts(args: &[String]) -> Result<Vec<SshHost>, Failure> {
     let host_lists: Result<Vec<HostList<SshHost>>, _> = args.iter().map(|arg| arg.parse()).collect();
+    // An argument that is no host list is probably part of an unquoted reason or time. With a bracket, a mistyped range
+    // is more likely, so the hint is omitted.
     let hint = "put quotes around a reason or time that has spaces";
     let hint = if args.iter().any(|arg| arg.contains('[')) { "" } else { hint };
     let mut hosts = HostList::flatten(&host_lists.map_err(|error| Failure::new(Exit::Usage, error, hint))?);
@@ -82,7 +84,9 @@ pub(super) fn find_host<'a>(target: &str, table: &'a HostTable) -> Option<&'a Ho
     rows.min_by_key(|host| (!host.state.is_available(), host.state == HostState::Left))
 }
 
-/// Like [`check_hosts_known`], but accepts unknown hosts beside known ones, unless they may be words of the reason.
+/// Fails if hosts are named and none is in the table. Unknown hosts beside known ones pass, unless one is a whole
+/// argument in `args` and resembles no known host, which suggests a word of an unquoted reason. `args` is `None` if the
+/// command line cannot hold such a reason.
 pub(super) fn check_any_host_known(
     hosts: &[SshHost],
     table: &HostTable,

@@ -45,8 +45,12 @@ pub fn run(action: &SettingsAction, console: &Console) -> Result<Exit, Failure> 
         }
         SettingsAction::Set(SetArgs { name, values, file }) => {
             let mut settings = SettingsFile::open_or_default(file)?;
+            // Remember the daemon's settings from before the change. `is_outdated` later rereads them from disk, and
+            // compares.
             let previous = LocalDaemonConfig::for_scope(settings.source.scope);
             settings.set(name, values)?;
+            // `file` holds the options `--user` and `--file`. If the user's own file was chosen without `--user`, say
+            // which file has changed.
             if settings.source.scope == DaemonScope::User && !file.user {
                 console.info(format_args!("set {name} in {}", settings.path.display()));
                 if deployment::client_port(&settings.source.environment).is_some() {
@@ -54,8 +58,8 @@ pub fn run(action: &SettingsAction, console: &Console) -> Result<Exit, Failure> 
                 }
             }
 
-            // Suggest a restart if the running daemon's settings have changed. Any `[sense]` setting counts, because
-            // the sensors read that table and restart with the daemon.
+            // Suggest a restart if the running daemon's settings have changed, unless `--file` named the file. Any
+            // `[sense]` setting counts, because the sensors read that table and restart with the daemon.
             if let Ok(previous) = previous
                 && file.file.is_none()
                 && (previous.is_outdated() || name.to_string().starts_with("sense."))

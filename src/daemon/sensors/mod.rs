@@ -75,7 +75,7 @@ struct SharedSamplerContext {
 
 #[derive(Debug, Default)]
 struct SamplingState {
-    /// One per metric.
+    /// One per metric, in reading order.
     slots: Vec<MetricSlot>,
     metric_readings: Readings,
     sampler_thread_count: usize,
@@ -126,7 +126,8 @@ impl SamplingState {
     }
 
     /// Requests a new read of the mount table. The table must be current before any path is opened, because a FUSE file
-    /// system may have been mounted on that path.
+    /// system may have been mounted on that path. It is read before the other requested metrics, because `Metric::all`
+    /// lists it first and a sampler always takes the first requested slot.
     fn request_mount_table_read(&mut self) {
         self.request_due_metrics(|probe| *probe.metric() == Metric::Mounts);
     }

@@ -164,6 +164,7 @@ pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, Range<usi
     let mut remaining = width.saturating_sub(TAG_MARKER_WIDTH);
     let mut shown_columns = Vec::new();
     for (column, width, is_enabled) in candidates {
+        // Only the note shrinks to fit. Each column also needs a gap of one character, and the name is always shown.
         let width = if column == Column::Note && remaining > NOTE_WIDTH_MIN { width.min(remaining - 1) } else { width };
         if is_enabled && (remaining > width || shown_columns.is_empty()) {
             shown_columns.push((column, width));
@@ -175,7 +176,8 @@ pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, Range<usi
     spread_columns(&shown_columns, if width >= WIDE_LAYOUT_WIDTH_MIN { remaining } else { 0 })
 }
 
-/// Shares `spare_width` among the gaps, starting with the narrow columns on the right.
+/// Places the columns, and shares `spare_width` among the gaps, up to `COLUMN_GAP_MAX` each. The remainder goes to the
+/// narrow columns on the right: with ten columns and three spare characters, the last three gaps grow by one.
 fn spread_columns(columns: &[(Column, usize)], spare_width: usize) -> Vec<(Column, Range<usize>)> {
     let mut start = TAG_MARKER_WIDTH;
     let mut placed = Vec::new();

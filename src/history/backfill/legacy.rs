@@ -29,8 +29,9 @@ const PROBE_CURSOR: Cursor = (FIRST_ID, u8::MAX);
 
 impl History {
     pub(super) fn encode_legacy_request(&self, now: Timestamp, fetch: &Fetch) -> Vec<u8> {
-        // An older daemon is asked only about gaps for all hosts. Any other fetch asks for an empty period, whose
-        // answer just ends it.
+        // An older daemon is asked only about gaps that concern all hosts (`is_about_lab`), without the part up to
+        // `legacy_end`, which older daemons have already supplied. A fetch about the peer itself asks for an empty
+        // period, whose answer just ends the fetch.
         let start = if fetch.is_about_lab { fetch.steps.start.max(self.backfill.legacy_end) } else { fetch.steps.end };
         let mut out = Writer::default();
         out.array_header(3);
@@ -88,11 +89,14 @@ impl History {
         (columns, None)
     }
 
+    /// Encodes the host's id, name and state, the age of its last sample, the metric, the age of the last cell's end,
+    /// and the cells, oldest first. Returns `None` if no cell has a reading to pass on.
     fn encode_column(&self, now: Timestamp, id: NodeId, metric: Metric, steps: &Steps) -> Option<Vec<u8>> {
         let ring = self.hosts.get(&id)?;
         let log = self.logs.get(&id)?;
         let column = ring.columns[metric as usize].as_ref()?;
-        // Only whole cells that this daemon has observed itself are passed on.
+        // Only whole cells that this daemon has observed itself are passed on. A period with a `source` came from a
+        // peer.
         let own_cell = |cell: Steps| -> [u8; 2] {
             if length(&cell) < STEPS_PER_CELL || log.presence.runs(cell.clone()).any(|run| run.source.is_some()) {
                 return [MISSING_SAMPLE; 2];
@@ -165,11 +169,13 @@ impl History {
             1 => Some(EventKind::Left),
             _ => Some(EventKind::Dead),
         };
+        // A host that is down is taken to have gone in the step after its last sample.
         let departure_step = self.step_at_age(now, reader.uint()?) + 1;
         let metric = *METRICS.get(reader.uint::<usize>()?).ok_or(CborError::OutOfRange)?;
         let mut end = self.step_at_age(now, reader.uint()?);
 
         let mut cells = Vec::new();
+        // Only the end of the last cell is stated, so date the cells backwards from there.
         for cell in reader.bytes()?.as_chunks::<2>().0.iter().rev() {
             let steps = end.saturating_sub(STEPS_PER_CELL)..end;
             end = steps.start;

@@ -35,7 +35,7 @@ pub(crate) fn reserved_gpu_shell_command(
     command: &[OsString],
 ) -> String {
     // In the scripts, `$1` is the ticket and `$2` the user's command. `$3` is that command wrapped to select its GPUs,
-    // which runs by itself if no peermon is found.
+    // which runs by itself if no peermon is found. The arguments arrive escaped, and `printf %b` decodes them.
     let user_command = command.iter().map(|arg| arg.as_bytes()).collect::<Vec<_>>().join(&b' ');
     let warning = "smarterSSH: warning: found no current peermon on $(uname -n); the GPUs are reserved only briefly";
     build_remote_launch_script(
@@ -98,6 +98,9 @@ fn build_remote_launch_script(
     let local_executable = peermon_executable().unwrap_or_default();
     let (owner_format, owner) = stat_owner_check(fs::metadata(&local_executable).map_or(0, |metadata| metadata.uid()));
 
+    // The shell function `attempt` executes the candidate `$peermon`, or returns if it is unsuitable. `$0` is the
+    // caller's own path. In a network that its owner shares with other users, `$1` is the owner's name, which is
+    // shifted away so that `arguments` start at `$1` in either case.
     let exec_if_compatible_script = format!(
         r#"case $("$peermon" hold protocol </dev/null 2>&1) in (*{version}*) exec {command_prefix}"$peermon" hold {action};; esac"#
     );

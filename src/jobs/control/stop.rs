@@ -179,6 +179,7 @@ fn signal_job(process: &HostProcess, job: &JobSummary) -> Result<bool, &'static 
 
 fn catches_cancel_signal(process: &HostProcess) -> bool {
     let status = Process::new(process.pid).and_then(|process| read_status(&process));
+    // `sigcgt` is the mask of the signals that have a handler. Its lowest bit stands for signal 1.
     status.is_ok_and(|status| (status.sigcgt >> (CANCEL_SIGNAL as u32 - 1)) & 1 == 1)
 }
 

@@ -114,6 +114,7 @@ struct EndWriter<'a> {
 }
 
 impl EndWriter<'_> {
+    /// Returns the job's end, which may be one that was already recorded, or `None` if the job has started.
     fn write(&mut self, id: JobId) -> io::Result<Option<EndRecord>> {
         let store = self.store;
         if self.original.is_some_and(|original| store.share_end_before_start(original, id).is_ok()) {
@@ -130,6 +131,8 @@ impl EndWriter<'_> {
         if matches!(result, Ok(true)) {
             self.original = Some(id);
         }
+        // If the record cannot be written, as on a full disk, cancel the job by linking or renaming a file that it
+        // already has. Both ways return false if the job has meanwhile started or ended.
         Ok(if result.or_else(|_| store.cancel_in_place(id))? { Some(self.end.clone()) } else { recorded_end() })
     }
 }

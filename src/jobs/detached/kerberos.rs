@@ -22,6 +22,8 @@ pub(super) fn pass_ticket_to_runner(queue: &Queue, adds_jobs: bool, console: &Co
         let Some(ticket) = KerberosTicket::try_current()?.filter(KerberosTicket::is_valid) else { return Ok(()) };
         let Some(runner) = queue.runner().filter(|runner| runner.is_running() == Some(true)) else { return Ok(()) };
         let old = TicketCopy::new(&runner, &ticket.principal).ticket();
+        // `keep_ticket` makes or updates the copy, and returns false if the settings forbid copies. Tell the user only
+        // if the old copy had expired.
         if (adds_jobs || old.is_some())
             && kerberos::keep_ticket(&ticket, &runner)?
             && old.is_some_and(|old| !old.is_valid())
@@ -67,6 +69,7 @@ pub(super) fn check_ticket_lifetime(submission: &Submission, queue: &Queue, cons
 /// it has a valid ticket for the same principal.
 pub(super) fn cache_for_launch(submission: &Submission, history: &LoginHistory) -> Option<String> {
     let latest = history.latest_kerberos_cache();
+    // A job that was submitted without a ticket adopts that of the command that last resumed jobs.
     let Some(original) = submission.kerberos_ticket.clone().or_else(|| KerberosTicket::in_cache(latest.as_ref()?))
     else {
         // Without klist, only a file cache is known to be there.
@@ -82,7 +85,8 @@ pub(super) fn cache_for_launch(submission: &Submission, history: &LoginHistory) 
     })
 }
 
-/// A loop of submissions gets one warning for each `topic`.
+/// Warns unless the same `topic` was reported recently, so that a loop of submissions gets one warning. The topic is
+/// stored like a passed login check, because the user's commands share those and they expire.
 fn warn_once(queue: &Queue, console: &Console, topic: &str, warning: &str) {
     let history = LoginHistory::for_queue(queue);
     if !history.has_check_passed_recently(&topic) {

@@ -65,6 +65,7 @@ pub(super) fn check(
     let has_any_passed = || {
         hosts.iter().any(|host| host.is_available() && is_conclusive(host) && check_key.has_recent_pass(history, host))
     };
+    // Simultaneous submissions take turns, so that the later ones can reuse the first one's pass.
     let _lock = history.lock("check", has_any_passed);
     if has_any_passed() {
         return Ok(PrecheckOutcome::Unattended);
@@ -75,6 +76,7 @@ pub(super) fn check(
     refusals.retain(|(id, _)| !search.launcher.is_direct(*id));
     let mut unknown_hosts = skip_unknown_hosts(&mut hosts, &refusals);
     let earlier_refusal = skip_refusing_hosts(&mut hosts, &refusals, &search.launcher);
+    // No host is left to ask. Report a recent refusal, or else an unknown key. With neither, queue the job unchecked.
     if hosts.is_empty() {
         let unknown_key = unknown_hosts.into_iter().next().map(PrecheckOutcome::NeedsInteractiveLogin);
         return Ok(earlier_refusal.or(unknown_key).unwrap_or(PrecheckOutcome::Unattended));

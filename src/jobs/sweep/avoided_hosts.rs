@@ -25,6 +25,7 @@ use crate::scheduler::dispatch::streak::Blame;
 /// How long a host is reported after a job last avoided it: until the next morning.
 const REPORT_SECONDS: u64 = 24 * 3600;
 
+/// The directory of the files. It is `None` if the job records cannot be opened; nothing is then read or written.
 pub(crate) struct AvoidedHosts(Option<PathBuf>);
 
 #[derive(Serialize, Deserialize)]
@@ -93,7 +94,7 @@ impl AvoidedHosts {
         self.entries().filter(|(_, entry)| entry.state.is_recent(wall_clock())).map(|(host, _)| host).collect()
     }
 
-    /// The hosts that need not be asked yet, with the causes.
+    /// The hosts whose pause has not ended, each with a `NextStep::Avoid` for the rest of it, and the cause.
     pub fn current(&self) -> Vec<(NodeId, NextStep, String)> {
         self.entries().filter_map(|(host, entry)| Some((host, entry.state.step(wall_clock())?, entry.cause))).collect()
     }

@@ -28,8 +28,11 @@ pub(super) struct WorkerDemand {
     pub active_workers: usize,
     /// Includes the hosts of workers that are leaving.
     pub occupied_hosts: BTreeSet<NodeId>,
+    /// Pauses all starts after the command has failed. A *wave* is the workers started between two such pauses; their
+    /// failures count as one.
     pub waves: Waves,
     pub start_policy: StartPolicy,
+    /// The hosts that have refused the login. They share one occasional retry, so that this host is not banned.
     pub login_refusals: LoginRefusals,
     /// Whether the command has started on any host.
     pub has_any_worker_started: bool,
@@ -64,6 +67,7 @@ pub(super) fn serve_host_searches(
             demand.lock().expect("a panic ends the process").filter_ranking(ranking, &mut refusal)
         });
 
+        // A successful search gives its requester to the worker, so the next search needs a new one.
         let next_worker_requester = requester.next_requester();
         let search_result = match result {
             Ok(mut connections) => {
@@ -99,6 +103,8 @@ impl WorkerDemand {
             return Ok(());
         }
 
+        // Skip the hosts that have refused the login, unless a retry is due. If that leaves none and no worker has ever
+        // started, report the refusal instead of waiting.
         let login_failure = ranking.eligible.iter().find_map(|ranked| login_refusals.failure(ranked.host.id));
         ranking.eligible.retain(|ranked| login_refusals.may_ask(now, ranked.host.id));
         if let Some(failure) = login_failure
@@ -109,6 +115,8 @@ impl WorkerDemand {
         }
 
         ranking.eligible.retain(|ranked| !occupied_hosts.contains(&ranked.host.id));
+        // This reason is shown only if no host is left below. Hosts that are still eligible here can then only have
+        // been removed by a pause, of the whole pool or of that host.
         let wait_reason = if !ranking.eligible.is_empty() {
             "retrying after a delay"
         } else if login_failure.is_some() {

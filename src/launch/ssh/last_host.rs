@@ -62,6 +62,7 @@ pub(crate) fn is_repeated(environment: &Environment, host: &HostView) -> bool {
         return true;
     }
 
+    // The list has one entry per host, newest first, so its second is the other host of an alternating pair.
     let logins = recent_logins::load(environment).unwrap_or_default();
     let Some(earlier) = logins.get(1) else { return false };
     earlier.host == host.name && clock::wall_seconds().abs_diff(earlier.unix_seconds) < RETRY_INTERVAL_MAX.as_secs()
@@ -132,6 +133,8 @@ fn unavailable_host_error(name: &str, description: &str, state: &str) -> Failure
 /// A user may return to a drained host, but gets no new reservation there.
 pub(crate) fn check_not_drained(host: &HostView) -> Result<(), Failure> {
     let Some(drain) = drain_of(host) else { return Ok(()) };
+    // The reason travels in the host's metadata, which can lag behind its reports. `not_offered` decides whether the
+    // drain still applies.
     if !host.not_offered {
         return Ok(());
     }

@@ -35,6 +35,8 @@ pub struct Obstacle {
     pub code: i32,
     /// After a check, every host that could ever run the job, and whether it has rejected the program, directory or log.
     pub rejections: BTreeMap<String, bool>,
+    /// Whether similar jobs are unaffected, as when this job's own log file is unusable. The job then moves to a group
+    /// of its own, so that it does not delay them.
     pub concerns_only_this_job: bool,
 }
 

@@ -58,7 +58,9 @@ impl fmt::Display for Gateway {
     }
 }
 
-/// Prints the stanza. It spells out the executable and the daemon, because sshd runs commands without a login profile.
+/// Prints the stanza, which defines two aliases: `NAME`, and `NAME-new`, which chooses the best host again instead of
+/// returning to the previous one. It spells out the executable and the daemon, because sshd runs commands without a
+/// login profile.
 pub(crate) fn print_ssh_config_stanza(
     name: &HostName,
     gateway: &Gateway,
