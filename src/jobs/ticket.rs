@@ -26,6 +26,7 @@ pub(crate) struct ReservationTicket {
     pub count: u8,
     /// One bit per granted GPU.
     pub devices: u32,
+    /// Whether the job's environment should name NVIDIA GPUs by UUID, even where their numbers would do.
     pub by_uuid: bool,
     /// Older callers do not send it, and older targets ignore it.
     #[serde(default = "job_of_older_caller")]
@@ -133,6 +134,7 @@ impl ReservationTicket {
 
     /// The request of a running job, which also restores its reservation after a restart of the daemon.
     pub(super) fn renewal_request(&self, age_seconds: u32) -> HoldReservationRequest {
+        // A mask of zero would mean that the job has not started, so a job without GPUs sends the job slot's bit.
         let active_gpu_mask = if self.has_gpus() { self.devices } else { Claim::JOB_SLOT };
         HoldReservationRequest { active_gpu_mask, age_seconds, ..self.hold_request() }
     }

@@ -13,6 +13,9 @@ use super::script_position;
 const BINDING_VARS: [&str; 2] = ["OMPI_MCA_hwloc_base_binding_policy", "PRTE_MCA_hwloc_default_binding_policy"];
 
 /// Parts of the options and parameters that [`BINDING_VARS`] would override. `--bind-to` takes precedence by itself.
+/// They are spelled as in the normalised text of `MpiSettings`: `--cpus-per-proc` contains `cpus_per_proc`, and
+/// `--map-by slot:PE=4` contains `:pe=`. A leading space matches the start of a word, as in `--mca NAME VALUE` or a
+/// parameter file, and `binding_policy=` matches an environment variable.
 const BINDING_KEYWORDS: &[&str] = &[
     "binding_policy=",
     " hwloc_base_binding_policy",
@@ -27,7 +30,7 @@ const BINDING_KEYWORDS: &[&str] = &[
     "cpus_per_rank",
 ];
 
-/// These name more parameter files, which could set anything.
+/// These name more parameter files, which could set anything. `__tune` is the normalised form of `--tune`.
 const PARAMETER_FILE_KEYWORDS: &[&str] = &["mca_base_param_file", "mca_base_envar_file", "__tune "];
 
 /// A larger file is data, not a script or a parameter file.
@@ -48,6 +51,8 @@ impl MpiSettings {
         let script = script_position::find(&words).map(|index| &command[index]);
         let program = script.and_then(|name| find_program(name));
 
+        // The site's parameter files are in `PREFIX/etc` for an installation whose launcher is `PREFIX/bin/mpirun`. The
+        // command's own program is tried too, because it may be the launcher of another installation.
         let launchers = find_program("mpirun".as_ref()).into_iter().chain(program.clone()).flat_map(fs::canonicalize);
         let prefixes = launchers.filter_map(|path| Some(path.parent()?.parent()?.to_owned()));
         let site_directories = prefixes

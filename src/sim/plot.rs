@@ -63,6 +63,8 @@ impl<'a> From<&'a SimulationResults> for PlottedRun<'a> {
 /// Draws three charts: data age, traffic and crash detection.
 #[must_use]
 pub fn render_svg(runs: &[PlottedRun<'_>]) -> String {
+    // `ages` is a histogram whose buckets are a tenth of the report interval wide. Each point is the end of a bucket in
+    // seconds, and the percentage of ages up to there.
     let ages = |run: &PlottedRun<'_>| {
         let mut sum = 0.0;
         let points = run.ages.iter().enumerate().map(|(index, share)| {
@@ -71,6 +73,7 @@ pub fn render_svg(runs: &[PlottedRun<'_>]) -> String {
         });
         [(0.0, 0.0)].into_iter().chain(points).collect()
     };
+    // `bytes` has one rate for each of the run's equal steps, and `step` is their length in minutes.
     let bytes = |run: &PlottedRun<'_>| {
         let step = run.seconds / run.bytes.len().max(1) as f64 / 60.0;
         run.bytes.iter().enumerate().map(|(index, bytes)| ((index + 1) as f64 * step, *bytes)).collect()

@@ -90,7 +90,9 @@ impl HostListing {
             count = 1;
         }
 
-        // Any `count` hosts will do, whatever their CPUs. The wait then limits the query to the hosts that it obtained.
+        // In each round of the wait, `choose_hosts` returns how many of the best hosts are wanted, and
+        // `count_missing_cpus` how many CPUs they lack. Any `count` hosts will do here, whatever their CPUs. The wait
+        // then limits the query to the hosts that it obtained.
         let choose_hosts = |_: &HostQuery, _: &mut HostSelectionRound<'_>| count;
         let count_missing_cpus = |_: &[RankedHost<'_>]| 0;
         let (reply, _) =

@@ -33,7 +33,8 @@ pub(crate) fn check_options(login: &LoginSettings, forwards: &[OsString]) -> Res
     Ok(())
 }
 
-/// Binds the local ports of `-L`. ssh itself is content with one of the two loopback addresses.
+/// Binds the local ports of `-L`, and fails if one is in use or forbidden. Unless an IP address is given, the port must
+/// be free on both `127.0.0.1` and `::1`. This is stricter than ssh, which succeeds if it can bind either.
 pub(super) fn bind_forwarded_ports(forwards: &[OsString]) -> Result<Vec<TcpListener>, Failure> {
     let mut listeners = Vec::new();
     for forward in forwards.iter().map(|forward| forward.to_string_lossy()) {

@@ -53,7 +53,8 @@ pub(crate) struct Transport {
     pub is_address_scan_due: bool,
     /// The messages of the job list protocol that arrived in this iteration of the core thread.
     pub job_list_messages: Vec<(NodeId, JobListMessage)>,
-    /// The latest peer that reached this host while it had no address to advertise.
+    /// A peer that reached this host while it had no address to advertise. Only the first such peer triggers an address
+    /// scan, but each later one replaces it here. The scan uses the route to this peer to choose an address.
     first_peer_address: Option<SocketAddr>,
     /// When a valid datagram addressed to this host last arrived over IPv4 and over IPv6.
     last_received: [Option<Timestamp>; 2],

@@ -67,6 +67,7 @@ pub(super) fn wake_or_start_runner(store: &JobStore, queue: &Queue) -> Result<()
     }
 
     let to_failure = io_error_mapper("start the process that launches waiting jobs");
+    // Forget the refused logins if their retry is due, so that the new runner tries those hosts again.
     LoginHistory::for_queue(queue).expire_refusals(false);
 
     let mut command = command_surviving_logout(&executable::installed_path().map_err(&to_failure)?)?;
@@ -280,6 +281,7 @@ impl Runner {
         None
     }
 
+    /// With `is_check`, the process only finds out whether the job could start now.
     fn start_launch_process(&mut self, id: JobId, is_check: bool) -> Result<(), LaunchResult> {
         let mut submission = self.queue.read(id).map_err(|error| {
             let message = self.describe_unreadable_job(id, &error);
@@ -294,7 +296,7 @@ impl Runner {
         })?;
         submission.is_check = is_check;
 
-        // An earlier launch may have left them.
+        // Clear the list of skipped hosts that an earlier launch of this job may have left.
         self.log.check("remove a list of avoided hosts", self.queue.set_skipped_hosts(id, &[]));
         let launch = LaunchProcess::spawn(&self.store, &self.queue, submission)
             .map_err(|error| LaunchResult::Blocked(Obstacle::new(format!("cannot launch it: {error}"))))?;
@@ -334,6 +336,8 @@ impl Runner {
         let stalled_jobs = self.stalled_jobs_to_retry()?;
         let history = LoginHistory::for_queue(&self.queue);
         let had_refusals = !history.all_refused_logins().is_empty();
+        // `pause` is the time until the retry. It is `None` if there were no refusals, or if the retry was due and they
+        // have just been forgotten. The dispatcher treats the latter like new credentials: logins may work again.
         let pause = history.expire_refusals(false);
         self.next_refusal_check = clock::now().after(pause.unwrap_or(Backoff::REFUSED_LOGIN.pause(1)));
         if had_refusals && pause.is_none() {
@@ -506,6 +510,8 @@ impl Runner {
         for (daemon, registration) in &mut self.registrations {
             let mut jobs: Vec<&WaitingJob> = self.jobs.values().filter(|job| job.daemon == *daemon).collect();
             jobs.sort_by_key(|job| job.submitted);
+            // Jobs that the same hosts can serve have the same *shape*, and the daemon gives turns to only a few of
+            // each. Delayed jobs get a separate shape, so that they take no turns from jobs that can start.
             let shape = |job: &WaitingJob| self.dispatcher.delayed_shape(job.request.id).unwrap_or(job.request.shape);
             let shapes: Vec<(JobId, u64)> = jobs.iter().map(|job| (job.request.id, shape(job))).collect();
             let request = |id| request_with_current_age(&self.jobs[&id].request, self.jobs[&id].submitted);

@@ -1,7 +1,8 @@
 //! The state of `peermon workers`: starts workers, withdraws them, and decides what each worker's end means.
 //!
-//! A failed worker delays the next one on its host. If the command itself seems to be at fault, the failure also counts
-//! in `Waves`, which pauses all starts and gives up after five failed waves in a row.
+//! A failed worker delays the next one on its host. If the command itself seems to be at fault, the failure can also
+//! end the current *wave*, the workers started since the last counted failure, so a hundred that fail together count
+//! once. A failed wave pauses all starts, and the pool gives up after five in a row.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -108,6 +109,8 @@ impl<'a> Pool<'a> {
         match event {
             Event::SearchDone(SearchResult::Host(found)) => {
                 let (connection, mut requester) = *found;
+                // The search worked from an earlier copy of this state, so check again that the host is wanted. If it
+                // is not, release its reservation.
                 if self.active_workers().len() >= self.config.worker_count
                     || !self.waves.may_start(clock::now())
                     || self.start_policy.is_excluded(clock::now(), connection.host.id)
@@ -261,6 +264,7 @@ impl<'a> Pool<'a> {
             Some(StartFailure::Rejected) => !self.used_hosts.contains(&host),
             _ => !matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_))),
         };
+        // `true` means that a later attempt is allowed.
         let step = failure.map(|failure| self.start_policy.next_step(host, failure, true));
 
         let status = JobStatus::from_outcome(outcome, &worker.host.name, &self.config.plan.spec);
@@ -269,6 +273,7 @@ impl<'a> Pool<'a> {
             None => self.print_worker_change(worker, WorkerChange::Lost(LossReason::Exited(status.code))),
         }
 
+        // Keep workers off this host for a pause that grows with its failures. Zero adds no minimum to that pause.
         self.start_policy.record_worker_failure(now, host, Duration::ZERO);
         // `step` is `None` unless the worker is known not to have started. `Exclude` and `Fail` count as refused
         // logins.
@@ -296,6 +301,8 @@ impl<'a> Pool<'a> {
         self.print_worker_change(worker, WorkerChange::Lost(loss));
     }
 
+    /// Counts the failure against `wave`, unless that wave has already failed or a worker of an earlier one is still
+    /// running. Shuts the pool down once too many waves have failed in a row.
     fn record_command_failure_or_stop(
         &mut self,
         wave: u64,

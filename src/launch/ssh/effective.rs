@@ -51,7 +51,8 @@ pub(crate) struct EffectiveConfig {
     pub user_known_hosts_file: Option<PathBuf>,
     /// `RevokedHostKeys`
     pub revoked_keys_file: Option<String>,
-    /// Whether ssh hung or met a fatal error, as it does if it cannot look up the user. A client that merely lacks `-G` does not.
+    /// Whether `ssh -G` timed out, was killed or exited with 255, as it does if it cannot look up the user. It is false
+    /// for other failures, such as that of a client that lacks `-G`.
     pub has_failed: bool,
     /// Everything that ssh printed.
     pub text: String,

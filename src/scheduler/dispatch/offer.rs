@@ -26,8 +26,8 @@ pub struct Rerun {
 }
 
 impl Rerun {
-    /// How long the rerun avoids the host on which the previous attempt failed: 75 s, less its age and the pause that
-    /// preceded a retry.
+    /// Avoids the host on which the previous attempt failed for 75 s, less the rerun's age. A retry also deducts the
+    /// pause that follows a quick failure: the first retry, submitted 20 s ago, has 75 - 20 - 5 = 50 s left.
     #[must_use]
     pub fn step(self) -> NextStep {
         let pause = if self.attempt > 1 { Backoff::RETRY.pause(self.attempt - 1) } else { Duration::ZERO };
@@ -49,8 +49,9 @@ pub struct Offer<'a> {
 }
 
 impl Offer<'_> {
-    /// `has_evidence` says whether similar jobs do better elsewhere. It is slow, so it is called only if the caller
-    /// knows of failures on this host.
+    /// Builds the description from which the host decides whether to decline the job. `has_evidence` says whether
+    /// similar jobs do better elsewhere, and its argument sets how recent they must be. It is slow, so it is called
+    /// only if the caller knows of failures on this host.
     pub fn describe(self, now: Timestamp, policy: &mut StartPolicy, has_evidence: impl Fn(Since) -> bool) -> SweepJob {
         // Record evidence against a suspected host, so that it is tried last. After the user's own mistake all hosts
         // are suspected, and a broken one would be chosen first, because it is the first to be free.
@@ -62,6 +63,9 @@ impl Offer<'_> {
             return SweepJob { lacks_evidence: true, ..SweepJob::default() };
         }
 
+        // The caller is *aware* of trouble if this job has excluded or avoided the host, or a caller has stored a
+        // suspicion of it. A suspected host declines an unaware caller once, so that it returns having looked for
+        // evidence.
         let is_aware = policy.has_met_trouble(self.host)
             || self.avoidance.is_some_and(|avoidance| avoidance.blame == Blame::Suspected);
         let mut job = SweepJob {
@@ -69,14 +73,16 @@ impl Offer<'_> {
             lacks_evidence: !(is_aware && has_evidence(Since::FailingJobs)),
             is_unaware: !is_aware,
             is_rerun: self.rerun.is_some(),
+            // If the user has cancelled jobs since the host's last failure, its next trial is due at once.
             time_since_resumption: self
                 .avoidance
                 .and_then(|avoidance| avoidance.time_since_cancellation(self.wall_time)),
         };
 
-        // A rerun may serve as a trial once it has waited for 75 s, unless a similar job from about its submission or
-        // later works elsewhere. The user's own rerun then makes the trial due at once, because the user may have
-        // corrected the job.
+        // A rerun has already failed once, so a host whose blame is confirmed does not risk it as a trial. Clearing
+        // `is_rerun` lifts that rule after 75 s, unless a similar job from about its submission or later works
+        // elsewhere. The user's own rerun then also counts as a resumption, like a cancellation, because the user may
+        // have corrected the job.
         if let Some(Rerun { age, attempt }) = self.rerun
             && is_aware
             && age >= SHORT_PAUSE

@@ -137,8 +137,9 @@ impl Discovery {
 
         if has_become_isolated {
             out.push(Effect::LogEvent(Event::Isolated));
-            // Replace a session that has no key pair: another host may have used its counters, so that peers reject our
-            // datagrams as replays. Keep it if we never had peers, since the first one may be about to respond to it.
+            // The silence may mean that peers reject our datagrams as replays, because another host has used our
+            // session's counters. That is possible only if the session has no key pair, and the effect replaces only
+            // such a session. Skip this if we never had peers, since the first one may be about to respond to it.
             if self.has_heard_from_member {
                 out.push(Effect::SessionMayBeExhausted);
             }

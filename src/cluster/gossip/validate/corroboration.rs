@@ -2,8 +2,10 @@
 //! for it (confirm it) by sending its records or a matching digest of their tables. A holder of the cluster key can
 //! invent hosts, but can respond only at its own addresses.
 //!
-//! An unverified host is stored but not listed, relayed or used as a peer. A new metadata record arrives through two
-//! relays, and a joining host has two [`contacts`] per group, so a large cluster avoids all-to-all handshakes.
+//! An unverified host is stored but not listed, relayed or used as a peer. A large cluster avoids all-to-all
+//! handshakes, because two vouchers are usually at hand. A new metadata record arrives through two relays. A joining
+//! host handshakes with two [`contacts`] in each other *group* (the hosts that share an id prefix), and they vouch for
+//! the rest of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -99,8 +101,9 @@ impl HostVerifier {
         self.remove_host(id);
         let expires_at = cx.now.after(cx.live_set.median_interval.max(VERIFICATION_TIMEOUT_MIN));
 
-        // Handshake without waiting for vouchers in a cluster that has no relays, or while we are joining. With a
-        // backlog, do so only for our own group and the contacts.
+        // Handshake without waiting for vouchers while we are joining, or in direct mode, in which a small cluster uses
+        // no relays. If four or more hosts are already unverified, do so only for a host in our own group, or in a
+        // group that still lacks its two contacts.
         let is_handshake_pending =
             |other| self.unverified.get(&other).is_some_and(|timers| timers.is_handshake_started);
         let is_urgent = (cx.is_joining || cx.live_set.prefix_bits >= groups::DIRECT_MODE_PREFIX_BITS)
@@ -155,6 +158,7 @@ impl HostVerifier {
                 can_add_confirmation(peer, random_id)
             })?;
             let known = group.iter().filter(|id| can_add_confirmation(peer, **id));
+            // Claim to hold the lowest version of each report, so that the contact's copy counts as newer.
             let known = known.map(|id| KnownVersion { id: *id, version: Version::default() }).collect();
             Some((Destination::Member(peer), Message::Look { known }))
         };

@@ -43,6 +43,7 @@ impl Advice {
                         .push(format!("{request} has no equivalent: give mpirun a host file from 'peermon mpigen'"));
                 }
                 Equivalent::Options(mut words) => {
+                    // A translation to `--log` ends with `--detach`. Do not repeat that if the user gave it.
                     words.pop_if(|word| word == "--detach" && given.contains(word));
                     // The last of several lines counts.
                     self.additions.retain(|earlier| earlier[0] != words[0]);

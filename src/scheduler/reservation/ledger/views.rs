@@ -1,6 +1,8 @@
 //! Read-only views of this host's reservation ledger, for its reports and for job lists.
 //!
-//! A *holder* is a process that accompanies a job and has taken over its grant.
+//! A *holder* is a process that accompanies a job and has taken over its grant. A *placeholder* is a request that only
+//! keeps its position in the queue, because its other conditions, such as a low load, are not met here. A mask may also
+//! contain the bit of the job slot, which is not a GPU; `& ALL_GPUS_MASK` removes it.
 
 use super::ReservationLedger;
 use super::grant::ReservationOwner;
@@ -124,6 +126,8 @@ impl ReservationLedger {
         self.usage.shares().filter_map(|(user, share)| Some((user.name()?, share)))
     }
 
+    /// What the plan keeps idle for each waiting request that has asked for setting aside. The plan also withholds
+    /// resources briefly for requests that have not asked, and those are left out.
     fn set_aside_pools(&self) -> impl Iterator<Item = Pool> {
         (self.plan.allotments.iter())
             .filter(|(index, allotment)| allotment.is_set_aside && self.queue.entries[*index].request.intent.set_aside)
