@@ -8,7 +8,8 @@ use super::{STARTUP_STEPS, STEP_DURATION};
 use crate::facts::{Problem, Severity};
 use crate::model::NodeId;
 
-/// Suspecting a host takes longer than this. If a peer was heard more recently, this host's network was not the cause.
+/// A peer that was heard within this time shows that this host's network works, so a host that newly appears down has
+/// really failed. A loss of the network would take longer than this to make any host suspect.
 const RECENT_CONTACT: Duration = Duration::from_secs(1);
 
 /// Steps for which the table may be out of date after a silence that was too short to count as isolation.

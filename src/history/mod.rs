@@ -165,6 +165,7 @@ pub struct History {
     /// Whether the latest sample was taken by this process.
     is_sampling: bool,
     retention_hours: u16,
+    /// The number of five-minute cells in each ring buffer: 288, unless the retention is shorter than a day.
     aggregate_count: usize,
     should_record_user_counts: bool,
     /// The hosts that were up in the last day. Each has a log.
@@ -287,8 +288,9 @@ impl History {
     /// Removes the ring buffers of the hosts that have not been up for a day.
     fn expire_day(&mut self) {
         let day_start = self.step.saturating_sub(self.aggregate_count as u64 * STEPS_PER_CELL);
-        // If room is short, a host too short-lived to have cells expires after ten minutes, because it may be fake. If
-        // there are too many logs, any expired host also loses its log, unless it has archived readings.
+        // While more than `FETCHED_HOSTS_MAX` hosts have ring buffers, one that was too short-lived to get cells
+        // expires after only ten minutes, because it may be fake. While there are more logs than that, an expired host
+        // also loses its log, unless it has archived readings.
         let has_room = self.hosts.len() <= excerpt::FETCHED_HOSTS_MAX;
         let recent_start = self.step.saturating_sub(RECENT_SAMPLE_COUNT as u64);
         self.hosts.retain(|id, ring| {
@@ -320,6 +322,7 @@ impl History {
     fn advance_to_step(&mut self, target_step: u64) {
         self.archive_expiring_hours(target_step);
 
+        // After a long gap, visit only the last day's steps and one more cell, which overwrite the whole ring anyway.
         let retained_steps = (self.aggregate_count as u64 + 1) * STEPS_PER_CELL;
         let new_steps = (self.step + 1).max(target_step.saturating_sub(retained_steps))..target_step + 1;
         for steps in timeline::divide(new_steps, STEPS_PER_CELL) {

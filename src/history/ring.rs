@@ -26,7 +26,8 @@ pub(super) struct MetricRingBuffer {
     pub recent: [u8; RECENT_SAMPLE_COUNT],
     /// Mean and maximum of each cell. Empty for a new host.
     pub aggregates: Box<[(u8, u8)]>,
-    /// The highest maximum that `add` has put into the open cell. The samples that it writes hold only the mean.
+    /// The highest maximum among the readings that `add` has put into the open cell. `add` writes only their means to
+    /// `recent`, so the peak would otherwise be lost. It joins the cell's maximum when the cell is finished.
     pub added_peak: u8,
 }
 
@@ -97,7 +98,8 @@ impl HostRingBuffers {
                     column.aggregates = vec![(MISSING_SAMPLE, MISSING_SAMPLE); aggregate_count].into();
                 }
 
-                // For a new host, aggregate all recent samples.
+                // A new buffer gets both cells that the recent samples cover, and an existing one only the cell that
+                // has just ended.
                 let cells_to_fill =
                     if needs_aggregate_buffer { RECENT_SAMPLE_COUNT as u64 / STEPS_PER_CELL } else { 1 };
                 for cells_back in 1..=cells_to_fill {
@@ -202,6 +204,7 @@ impl MetricRingBuffer {
     /// or gets the values of the whole cell if it has none left.
     pub fn read(&self, metric: Metric, steps: &Steps, latest_step: u64, aggregate_count: usize) -> (u8, u8) {
         let cell = steps.start / STEPS_PER_CELL;
+        // The open cell counts as whole if `steps` covers all that it has so far.
         let is_whole = length(steps) == STEPS_PER_CELL.min(latest_step + 1 - cell * STEPS_PER_CELL);
         if !is_whole && latest_step - steps.start < RECENT_SAMPLE_COUNT as u64 {
             let samples = self.mean_and_max(metric, steps.start, steps.end);
@@ -241,7 +244,9 @@ impl MetricRingBuffer {
         (metric.decode_rounded(mean), metric.decode_rounded(max))
     }
 
-    /// The encoded mean and maximum of a cell. The cell may still be open at `step`, the latest step.
+    /// The encoded mean and maximum of a cell. `step` is the latest step. A finished cell is read from `aggregates`.
+    /// The open cell, and any cell of a column without that buffer, is computed from the samples if they reach back to
+    /// its start.
     pub fn aggregate(&self, metric: Metric, cell: u64, step: u64, aggregate_count: usize) -> (u8, u8) {
         let from = cell * STEPS_PER_CELL;
         let to = ((cell + 1) * STEPS_PER_CELL).min(step + 1);

@@ -24,6 +24,7 @@ const SUSPICION_KIND: u32 = RecordKind::Suspicion as u32;
 fn max_len(kind: u32) -> usize {
     match kind {
         REPORT_KIND | DEPARTURE_KIND | SUSPICION_KIND => REPORT_LEN_MAX,
+        // The remaining codes are metadata and all kinds that this version does not know.
         METADATA_KIND.. => METADATA_LEN_MAX,
     }
 }
@@ -43,6 +44,7 @@ pub(super) fn write(out: &mut Writer, aged: &Aged<Record>) {
         Record::Card(metadata) => write_metadata(&mut content, metadata),
         Record::Departure(departure) => {
             content.version(departure.version);
+            // `end` is the last link of the host's hash chain, which proves the origin. An empty string means none.
             content.bytes(departure.end.as_ref().map_or(&[], |end| &end[..]));
             &departure.tail
         }
@@ -153,6 +155,7 @@ pub(super) fn read(list: &mut Reader<'_>) -> Result<Aged<Record>, CborError> {
     } else {
         list.expect_array(2)?;
         match list.uint()? {
+            // A report is always a bare byte string, so that each record has only one encoding.
             REPORT_KIND => return Err(CborError::Malformed),
             kind => kind,
         }

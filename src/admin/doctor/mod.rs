@@ -29,7 +29,7 @@ use input::DoctorInput;
 /// The reason for skipping checks that need a daemon.
 const NO_DAEMON_MESSAGE: &str = "no daemon answers";
 
-/// The reason for skipping checks that need a checkup reply.
+/// The reason for skipping checks that need a *checkup*, in which the daemon probes its peers on request.
 const OLD_DAEMON_MESSAGE: &str = "the daemon is older than this peermon and does not support this check";
 
 /// The reject reason for datagrams of wire version 1.
@@ -73,6 +73,8 @@ pub(crate) fn diagnose(
         DoctorCheck::ClientPort => client_port.clone(),
     };
 
+    // If the daemon is reached through a user's shared network, the checks that only its owner can make are skipped,
+    // and a failure to connect gets a hint about sharing.
     let findings = DoctorCheck::ALL
         .map(|check| sharing::shared_network_finding(&input, check).unwrap_or_else(|| run_check(check)));
     let findings = findings

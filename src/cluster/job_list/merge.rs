@@ -45,6 +45,7 @@ impl JobListBuilder {
     pub fn add_host(&mut self, host: &HostName, snapshot: HostJobs) {
         for ((total, hosts), amount) in self.capacity.iter_mut().zip(resource_amounts(snapshot.capacity)) {
             *total += amount;
+            // Amounts are whole numbers, so this adds 1 if the host has any of the resource.
             *hosts += amount.min(1.0);
         }
         for user in &snapshot.users {
@@ -96,6 +97,7 @@ impl JobListBuilder {
             job.hosts.sort_by(|a, b| natural_order(a.as_str(), b.as_str()));
             // An older client does not say how many hosts it has.
             job.host_count = job.host_count.max(u16::try_from(job.hosts.len()).unwrap_or(u16::MAX));
+            // A starting job already has its hosts, so it follows the running jobs instead of waiting for its turn.
             if job.state == JobState::Running || job.reason == Some(WaitReason::Starting) {
                 ordered_jobs.push(job);
             } else {
@@ -157,7 +159,8 @@ fn to_job_summary(
     }
 }
 
-/// Combines two reports of one job: two ranks, or a job that is held while it is still queued.
+/// Combines two reports of one job, such as those of two ranks. If one host reports the job as running while the
+/// submitting host still lists it as waiting, only the running report is kept.
 fn merge_job_summaries(job: &mut JobSummary, mut other: JobSummary) {
     if job.state != other.state {
         if other.state == JobState::Running {

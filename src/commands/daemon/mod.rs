@@ -59,10 +59,13 @@ pub(super) fn run(args: &DaemonArgs, console: &Console) -> Result<Exit, Failure>
             let hint = format!("add --user for your private daemon; for the system's: {command}");
             return Err(Failure::new(Exit::Usage, "--stop does not stop the system daemon", hint));
         }
+        // The client port selects the daemon to stop. With `-p` but no `-l`, that daemon must also have the given
+        // gossip port, so that a user who meant a second daemon does not stop the default one.
         let gossip_port = if args.client_port.is_none() { args.port } else { None };
         return stop::run(&source.environment, settings.client_port, gossip_port, console);
     }
 
+    // `args.detach` is set in the user's process, and `detached` in the background process that it starts.
     let detached = !args.detach && detach::is_background_process();
     if detached {
         detach::detach_from_caller();

@@ -31,10 +31,13 @@ impl<'a> KnownHosts<'a> {
         Ok(local_host(&self.table)?.name.clone())
     }
 
+    /// The name of the first host that matches: in the daemon's table, else in the recent history, else in the last
+    /// month's.
     pub fn resolve(&self, pattern: &HostPattern) -> Result<HostName, Failure> {
         if let Some(host) = self.table.hosts.iter().find(|host| pattern.matches(host)) {
             return Ok(host.name.clone());
         }
+        // `Then(0)` asks for the hosts as of 0 seconds ago, including those that went down in the last four days.
         let last_day = self.query.fetch_history(&HistoryQuery::Then(0))?.hosts;
         if let Some(host) = last_day.into_iter().find(|host| pattern.matches_name(&host.name)) {
             return Ok(host.name);

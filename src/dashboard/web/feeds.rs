@@ -68,6 +68,7 @@ pub(super) fn haproxy_agent_reply(table: &HostTable, name: &str) -> Option<Strin
     if let Some(drain) = drain_of(host) {
         return Some(format!("up 0% #{}\n", drain.reason));
     }
+    // The host is alive, but is a collector, declines work, or has not reported its load and cores.
     if !host.is_available() {
         return Some("up 0% #not accepting work\n".to_owned());
     }

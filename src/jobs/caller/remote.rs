@@ -76,6 +76,7 @@ pub(crate) enum JobNotice {
     /// The rank or detached job awaits [`JobHandle::start`]. The first rank offers a free port.
     Ready(Option<u16>),
     Started,
+    /// The host is withdrawing this worker, for example because it was drained.
     Leaving(WorkerStopReason),
 }
 
@@ -253,6 +254,7 @@ impl RemoteJob {
         let is_open = self.session.wait_until_open();
         let outcome = if is_open { self.monitor_until_job_ends(&mut notify) } else { None };
 
+        // If the session did not open or the job was given up, ssh may be stuck, so it gets no time to exit by itself.
         let should_force_close = !is_open
             || matches!(
                 outcome,
@@ -393,6 +395,8 @@ impl RemoteJob {
             return None;
         }
 
+        // Blocked output keeps the reader from seeing the confirmation, and an unstarted command leaves nothing
+        // running, so both count as cancelled. Otherwise the host has failed to confirm, and the job may still run.
         if is_writing || self.is_awaiting_start_command {
             Some(JobOutcome::Cancelled(signal))
         } else {
@@ -409,10 +413,12 @@ impl RemoteJob {
         let _ = self.control_sender.send(message);
     }
 
+    /// How long a login may stay silent: `lost_after` plus 10 s for a worker, and plus 120 s for another job whose ssh
+    /// may prompt. Any other job gets 120 s in all.
     fn login_timeout(&self) -> Duration {
         let base_timeout = match self.spec.role {
             JobRole::Worker { .. } => WORKER_LOGIN_TIMEOUT,
-            // A login that cannot prompt gets no extra time: no user is typing, and its grant has expired by then.
+            // Return without adding `lost_after`: no user is typing, and the job's grant has expired by then.
             JobRole::Single | JobRole::Rank { .. } if !self.was_ssh_prompt_allowed => return JOB_START_TIMEOUT,
             JobRole::Single | JobRole::Rank { .. } => JOB_START_TIMEOUT,
         };

@@ -115,7 +115,10 @@ pub(crate) fn finish(end: &mut EndRecord) {
     }
 }
 
-/// Waits until a gap at the end can be marked, unless the log is a device or has been removed on another host.
+/// Marks a gap at the end of the log, which no later output would do, and syncs the log.
+///
+/// After an error such as a full disk, this blocks and tries again, within the limits of `retry_write`. It gives up at
+/// once if the log is not a regular file or has been removed on another host, because waiting cannot help.
 pub(super) fn mark_gap_persistently() {
     // Without a ticket, NFS can report a file that still exists as stale.
     let is_removed =

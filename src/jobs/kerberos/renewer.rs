@@ -34,6 +34,8 @@ pub(super) fn start(copy: &TicketCopy, owner: &HostProcess, original: &KerberosT
 
     let mut command = Command::new("/proc/self/exe");
     command.arg0("peermon");
+    // If the copy is for another process, that process may outlive this login, so the renewer must survive the logout
+    // too.
     if owner.pid.cast_unsigned() != process::id() {
         command = logind::command_surviving_logout(&executable::installed_path()?)
             .ok_or_else(|| io::Error::other("this host ends your processes at logout"))?;
@@ -77,7 +79,8 @@ pub(crate) fn run() -> io::Result<()> {
             next_check = now + check_interval(expires_at, now);
         }
 
-        // Without a version, the cache has been deleted.
+        // Adapt the links through which the copy is found to whether it has expired. A copy without a version has been
+        // deleted, which counts as expired.
         copy.update_links(checked_version.is_none() || expires_at.is_some_and(|time| time <= now));
     }
 }

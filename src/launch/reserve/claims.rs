@@ -59,6 +59,8 @@ impl ReservationRequester {
         host: &HostView,
         console: &Console,
     ) -> Option<GrantedReservation> {
+        // Claim any matching GPU, even a busy one, because the host decides which are free. Without GPUs, claim the job
+        // slot.
         let matching_slot_mask = self
             .gpus
             .as_ref()
@@ -96,6 +98,7 @@ impl ReservationRequester {
 
     /// Returns grants and leaves the queues at the selected hosts.
     pub(super) fn cancel_claims(&mut self, client: &mut Client, is_selected: impl Fn(NodeId) -> bool) {
+        // `false` gives up the positions in the queues.
         for (host, claim) in self.waiter.cancel_claims(false, is_selected) {
             self.send_claim(client, host, claim);
         }
@@ -229,6 +232,7 @@ impl ReservationRequester {
 
     /// Returns the next claim for `host`, and decides whether it and its cancellation carry details.
     pub(super) fn build_claim(&mut self, host: &HostView, acceptable_gpus: u32) -> Claim {
+        // Details need a current daemon at both ends. `has_local_queue` says that the local one passes them on.
         if self.has_local_queue && !runs_older_version(host) {
             self.hosts_sent_claim_details.insert(host.id);
         } else {
@@ -237,6 +241,8 @@ impl ReservationRequester {
         self.waiter.build_claim(clock::now(), host.id, acceptable_gpus)
     }
 
+    /// Sends `claim` through the local daemon. Returns `None` if there is no answer yet, or after an error, which is
+    /// kept in `connection_error`.
     pub(super) fn send_claim(
         &mut self,
         client: &mut Client,
@@ -259,6 +265,7 @@ impl ReservationRequester {
             }
         });
         result.unwrap_or_else(|error| {
+            // The second call sends nothing. It only interprets the error, in the branch above.
             self.connection_error = Some(error);
             self.send_claim(client, host, claim)
         })

@@ -18,7 +18,8 @@ use crate::cli::render::fold::fold_with_domains;
 /// The settings that decide where a login leads.
 const ROUTE_KEYWORDS: [&str; 4] = ["user", "port", "proxyjump", "proxycommand"];
 
-/// The ways to authenticate. A destination may have more of them than the name.
+/// The settings that supply credentials. A login to the destination must offer all that a login to the name does, and
+/// may offer more.
 const CREDENTIAL_KEYWORDS: [&str; 3] = ["identityfile", "certificatefile", "gssapiauthentication"];
 
 const KEY_CHECK_KEYWORD: &str = "stricthostkeychecking";
@@ -101,6 +102,8 @@ impl<'a> PlainLogins<'a> {
         console: &Console,
     ) -> Result<String, Failure> {
         let by_name = self.configs.config_for(host.name);
+        // `trusted` holds the name's entries, from which keys may be copied. Nothing is copied if the name or the
+        // destination has a `HostName` setting, because ssh then looks the keys up under another name.
         let trusted = if by_name.is_mapped || self.is_mapped(&host.destination) {
             BTreeSet::new()
         } else {

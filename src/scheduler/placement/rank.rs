@@ -60,7 +60,7 @@ impl<'a> Ranking<'a> {
         }
     }
 
-    /// The hosts that a client offers to the daemon, best first.
+    /// The best hosts, in order, among which a client lets its daemon choose so that simultaneous logins spread out.
     #[must_use]
     pub fn candidates(&self) -> Vec<PlacementCandidate> {
         let to_candidate = |ranked: &RankedHost<'_>| PlacementCandidate {
@@ -175,7 +175,7 @@ pub fn rank<'a>(hosts: &'a [HostView], criteria: &SelectionCriteria, seed: u64) 
         ties::set_tie_costs(&mut hosts);
     }
 
-    // Take the quartile before stray tasks tie further hosts.
+    // No host counts as emptier than `users_per_cpu_min` in steps 8 and 9. Compute it before step 6 ties further hosts.
     let tied_for_best = hosts.iter().filter(|ranked| ties::is_tied(ranked, &hosts[0], tolerance));
     let users_per_cpu_min = occupancy::lower_quartile(tied_for_best);
     if criteria.counts_stray_load {
@@ -216,7 +216,7 @@ pub(super) fn compare_by_cost(a: &RankedHost<'_>, b: &RankedHost<'_>) -> Orderin
     a.cost.total().total_cmp(&b.cost.total())
 }
 
-/// The order of tied hosts, lowest first.
+/// The key that orders tied hosts, lowest first. Its three parts are steps 7, 8 and 9 of `rank`.
 fn preference(ranked: &RankedHost<'_>, users_per_cpu_min: u32, rng: &mut SeededRng) -> (bool, bool, u32) {
     let is_late = ranked.host.state == HostState::Late;
     let (is_full, order) = match ranked.cost {

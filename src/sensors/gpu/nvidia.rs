@@ -64,6 +64,8 @@ impl NvidiaDriver {
             return Gpus { trouble: None, list: cards };
         }
 
+        // Reuse the open library, unless the number of cards has changed or an upgrade has replaced its file. Only the
+        // new file reveals a version mismatch with the kernel module.
         let library = library.filter(|(_, count)| *count == cards.len() && !nvml::was_library_replaced());
         let nvml_result = library.map_or_else(nvml::open_library, |(library, _)| Ok(library)).and_then(|library| {
             let list = nvml::read_all(&library, machine, &cards, thresholds)?;

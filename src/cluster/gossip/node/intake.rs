@@ -41,6 +41,7 @@ impl Node {
         let mut outcome = MergeOutcome::default();
         let mut missing_metadata: Vec<NodeId> = Vec::new();
         let sender_id = sender.member.or_else(|| find_session_owner(&records, sender.session));
+        // This is the sender's address if the sender is verified, and so may vouch for the hosts that it reports.
         let confirming_peer = self.confirming_peer_address(sender);
 
         // A live host can have an old metadata record, so its youngest record decides admission.
@@ -124,6 +125,8 @@ impl Node {
             let is_report = matches!(value, Record::Report(_));
             let is_suspicion = record_ref.is_suspicion();
             if is_suspicion {
+                // Only one suspicion per host is stored. One that another host raised without being the suspect's
+                // neighbour in id order gives way to the received one.
                 self.drop_non_neighbour_suspicion(now, id);
             }
 
@@ -253,18 +256,22 @@ impl Node {
             }
             Authenticity::ReplacesForgery { forger } => {
                 self.out.push(NodeOutput::ReportForgery(forger));
+                // The stored report is an altered copy of this one. Remove it, or the merge would see a conflict.
                 if let Some(host) = self.roster.get_mut(id) {
                     host.report = None;
                 }
                 true
             }
+            // The suspicion may be a replay, so it is dropped. The suspect's watchers may have accepted it, so one of
+            // them may be sent the latest report, with which it renews the suspicion or learns that the host is alive.
             Authenticity::Stale => {
                 self.with_components(now, |components, cx, out| {
                     components.suspicions.send_report_to_watcher(cx, id, out)
                 });
                 false
             }
-            // A non-neighbour's suspicion never replaces an active one.
+            // Accept a non-neighbour's suspicion only if the host is not suspected yet, and we can check it ourselves:
+            // we heard the host recently, and the rate limit allows a probe.
             Authenticity::FromNonNeighbour => {
                 self.roster.suspected_by(id).is_none() && self.can_verify_suspicion(now, id)
             }
@@ -347,6 +354,7 @@ impl Node {
             });
         }
 
+        // A relayed record counts as a peer's confirmation only if it has the incarnation of the stored metadata.
         let is_same_incarnation =
             self.roster.get(id).is_some_and(|host| host.metadata_version().incarnation == incarnation);
         if is_same_incarnation && !is_from_record_owner {
@@ -390,6 +398,8 @@ impl Node {
         suspected_by: Option<NodeId>,
         outcome: &mut MergeOutcome,
     ) {
+        // Any record but a report changes the membership or metadata, so compare tables with peers more often for a
+        // while.
         if !record_ref.is_report() {
             self.components.digest_sync.start_fast_sync(now);
         }

@@ -15,15 +15,19 @@ use options::{Equivalent, Request, Tasks};
 
 /// Replaces the hint of a usage error of `peermon run` if its command line has options of srun, sbatch or similar tools.
 pub(crate) fn add_hint(failure: Failure) -> Failure {
+    // A *request* is one option with its value, parsed as Slurm would.
     let mut requests = options::parse_slurm(&run_arguments());
     // A flag such as `-d` takes no value here, so the word after it starts the job's command, which is not examined.
     if let Some(index) = requests.iter().position(|request| means_detach(request) && request.words.len() > 1) {
         requests.truncate(index + 1);
     }
     let requests = requests.into_iter().take_while(|request| request.name.starts_with('-'));
+    // `-n` is valid in both, but counts hosts here and tasks in Slurm. It is not translated, and only adds a reminder
+    // to the other hints.
     let (host_counts, requests): (Vec<_>, Vec<_>) = requests.partition(|request| request.name == "-n");
 
-    // An option is foreign if `peermon run` rejects it. `-o` and `-p` exist in both, so their values decide.
+    // An option is foreign if `peermon run` rejects it. `-o` and `-p` exist in both, so their values decide: `-o
+    // out.log` and `-p gpu` are Slurm's, while `-o User=me` and `-p 2222` are not.
     let is_foreign = |request: &&Request| match request.name.as_str() {
         "-o" => !request.value.contains(['=', ' ']),
         "-p" => request.value.starts_with(char::is_alphabetic),
@@ -31,6 +35,7 @@ pub(crate) fn add_hint(failure: Failure) -> Failure {
     };
     let describe = |request: &Request| match request.translate(&requests) {
         Equivalent::Options(mut words) => {
+            // The translation to `--log` ends with `--detach`. Omit that if the user has already given it.
             words.pop_if(|word| word == "--detach" && run_arguments().contains(word));
             Some(format!("for Slurm's {request}, use {}", shell::join(&words)))
         }

@@ -41,7 +41,8 @@ const SURVEY_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// Each retry costs several syncs, during which the runner launches nothing.
 const RETRIES_PER_SCAN_MAX: usize = 100;
 
-/// Whether this host needs a runner even if its queue is empty.
+/// Whether a retry is still possible, so that this host needs a runner even if its queue is empty. That takes a marked
+/// attempt that still has its directory and is not *stalled* (queued, but unable to start at present).
 pub(super) fn is_any_possible(store: &JobStore) -> io::Result<bool> {
     let host = local_hostname();
     let ids = store.retry_marks(&host)?;
@@ -114,7 +115,8 @@ impl Retries {
 
         for &id in ids.difference(&self.queue.list()?.stalled) {
             if let Err(error) = self.take_step(id, log) {
-                // `InvalidData` ends the retries. It is no error if the job has just stopped needing them.
+                // `InvalidData` ends the retries, while other errors are logged and the next scan tries again. Report
+                // nothing if the job's files are gone only because it has just succeeded or been rerun.
                 if error.kind() == ErrorKind::InvalidData && self.has_become_final(id) {
                     continue;
                 }
@@ -212,6 +214,7 @@ impl Retries {
     }
 
     fn retry(&mut self, record: &JobRecord, log: &mut RunnerLog) -> io::Result<()> {
+        // `enqueue` returns false if the user is rerunning the job, or has done so. A later scan then decides again.
         if next_attempt::enqueue(self.saved_submission(record.id)?, &self.store, &self.queue)? {
             self.retries_in_scan += 1;
             log.add(format_args!("{} is retried as {}", record.id, rerun_id(record.id)));

@@ -36,6 +36,7 @@ const INITIAL_CPU_ALLOWANCE: Duration = Duration::from_millis(10);
 #[derive(Default)]
 struct Findings {
     peak_bytes: Option<u64>,
+    /// The pids of the last sample's *large* processes: those big enough to be likely victims of an out-of-memory kill.
     large_processes: Vec<i32>,
 }
 
@@ -94,7 +95,8 @@ impl UsageMonitor {
         thread::sleep(SAMPLE_INTERVAL_MIN);
         // If the file fails, `jobs` shows no memory until the job has ended.
         let file = ticket.and_then(|ticket| MemoryFile::create(ticket.job_id()).ok());
-        // The part of this thread's CPU time that needs no further pause.
+        // The part of this thread's CPU time that is already accounted for: by the initial allowance, by an earlier
+        // sleep, or by `Pace`, which spaces the memory measurements. Only the rest lengthens the next sleep.
         let mut paid_cpu_time = INITIAL_CPU_ALLOWANCE;
         let mut pace = Pace::default();
         let mut measured_at = clock::now();
@@ -116,6 +118,7 @@ impl UsageMonitor {
                 measured_at = clock::now();
 
                 self.record(memory.total_bytes, file.as_ref());
+                // Mapped files do not count against the reservation, because the kernel can drop their pages.
                 if let Some(warning) = excess.check_memory(memory.total_bytes.saturating_sub(memory.file_bytes)) {
                     warn(&warning);
                 }

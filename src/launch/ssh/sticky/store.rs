@@ -1,4 +1,5 @@
-//! The files of one sticky choice, in `~/.local/state/peermon/sticky-hosts/HASH`.
+//! The files of one *sticky choice*: the host to which a user's connections with the same options keep going. They are
+//! in `~/.local/state/peermon/sticky-hosts/HASH`.
 //!
 //! | File | Purpose |
 //! | --- | --- |

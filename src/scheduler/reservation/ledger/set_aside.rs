@@ -50,6 +50,9 @@ impl SetAsideTimeLimiter {
         !self.remaining_pause.is_zero()
     }
 
+    /// Accounts for `elapsed`, during which resources were idle for `set_aside_request`, if there is one. A pause
+    /// begins when the idle time reaches the limit.
+    ///
     /// The limit returns to its initial value once nothing has been set aside for as long as the limit, not counting a
     /// pause.
     pub fn advance(&mut self, elapsed: Duration, set_aside_request: Option<SetAsideRequest>) {
@@ -75,6 +78,7 @@ impl SetAsideTimeLimiter {
 
     /// Ends a pause early once each GPU that the timed-out request waited for has been free, not necessarily together.
     pub fn record_free_gpus(&mut self, free_gpus: u32) {
+        // The mask keeps the awaited GPUs that have not been free yet. The call that empties it ends the pause.
         let awaited_mask = &mut self.last_timed_out_request.awaited_gpu_mask;
         if *awaited_mask != 0 && *awaited_mask & !free_gpus == 0 {
             self.remaining_pause = Duration::ZERO;
