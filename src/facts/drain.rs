@@ -57,6 +57,7 @@ pub(super) const DRAIN_FACT: Fact = Fact::optional(
         .with_detail_row(HostDetailSection::Drain, "Drained for")
         .may_be_unknown(),
     ],
+    // The first closure validates received bytes. The second decides whether a change must be broadcast.
     |bytes| read(bytes).is_some(),
     |published, current| {
         fact_bytes_without_start_time(published, FACT_NUMBER) != fact_bytes_without_start_time(current, FACT_NUMBER)
@@ -150,6 +151,7 @@ impl Drain {
         let until = clamp_to_u32(self.until.unwrap_or(0));
         let details =
             [&seconds_before_boot.to_be_bytes()[..], &until.to_be_bytes(), non_ascii_reason.as_bytes()].concat();
+        // Omit the second fact if it adds nothing: no start before the boot, no expiry, and an ASCII reason.
         if details.iter().all(|byte| *byte == 0) {
             facts.metadata_facts.remove(DRAIN_DETAILS_FACT_NUMBER);
         } else {

@@ -81,12 +81,14 @@ impl Archive {
         }
     }
 
-    /// The readings of an hour, weighted by `up` steps. They are empty if the hour is not archived.
+    /// The readings of an hour, which are empty if the hour is not archived. The archive stores no uptime, so the
+    /// caller supplies `up`, the number of 5 s steps in which the host was up. It becomes the readings' weight.
     pub fn cell(&self, id: NodeId, hour: u64, up: u64) -> Cell {
         let (Some(index), Some(columns)) = (self.index(hour), self.hosts.get(&id)) else { return Cell::default() };
         let readings = Metric::ALL.map(|metric| {
             let width = bytes_per_hour(metric);
             let bytes = columns[metric as usize].get(width * index..width * (index + 1))?;
+            // A metric without a stored maximum has one byte, which serves as both mean and maximum.
             Reading::decode(metric, (bytes[0], bytes[width - 1]), up)
         });
         Cell { up, down: 0, readings }

@@ -59,7 +59,11 @@ impl History {
                 continue;
             }
 
+            // A host has one log for each address that it has had. The first is the latest.
             let capacity = timeline.logs[0].1.capacity;
+            // The host counts as a member of the lab in the first `member_slots` slots: all of them, unless it was
+            // retired and went down for good within the period. If that was after 10 of 24 slots, the lab's totals omit
+            // its other 14, and the lab's capacity omits the host. Its own row still covers all 24.
             let member_slots = if is_listed { cells.len() } else { slots_before_retirement(&cells) };
             if member_slots == cells.len() {
                 lab_capacities.push(capacity);
@@ -104,7 +108,9 @@ impl History {
         unobserved
     }
 
-    /// The retained steps of `period`, and the number of all its steps.
+    /// The steps of `period` that the history still holds, and the length of the whole period in steps. The length
+    /// includes time that is not held, so that such time counts as unobserved. A period ends at the newest step at the
+    /// latest.
     fn steps_of_period(&self, now: Timestamp, period: HistoryPeriod) -> (Steps, u64) {
         let end = self.step_at_age(now, period.until_seconds) + 1;
         let end_age = period.until_seconds.max(self.age_of_step(now, self.step));
@@ -143,8 +149,9 @@ impl History {
     }
 }
 
-/// Derives `NoGpu` for a cell of an older version, which recorded only the share of GPUs that were taken. That is
-/// possible if all were taken nearly always, or never all at once.
+/// Fills in `NoGpu`, the share of time in which a job could get none of the host's GPUs, for a cell of an older
+/// version. Such a cell has only `Gpus`, the share of GPUs that were taken. If its mean is at least 99 %, it serves as
+/// `NoGpu` too. If its maximum is below 100 %, `NoGpu` is zero. Otherwise `NoGpu` stays unknown.
 fn infer_availability(mut cell: Cell) -> Cell {
     if let (None, Some(taken)) = (cell.reading(Metric::NoGpu), cell.reading(Metric::Gpus)) {
         if taken.mean >= 99.0 {
@@ -157,6 +164,7 @@ fn infer_availability(mut cell: Cell) -> Cell {
 }
 
 impl LabSlot {
+    /// Adds one host's cell for this slot.
     fn add(&mut self, mut cell: Cell, capacity: HostCapacity) {
         let up = cell.up as f64;
         self.observed = self.observed.max(cell.up + cell.down);
@@ -178,6 +186,7 @@ impl LabSlot {
             self.gpu_available = Some((longest.max(available.unwrap_or(0.0)), sum + available.unwrap_or(up)));
         }
 
+        // Weight each reading by the host's size, so that 64 cores count eight times as much as 8 in the lab's load.
         for (metric, reading) in Metric::ALL.into_iter().zip(&mut cell.readings) {
             let size = match metric {
                 Metric::Load | Metric::LoadAverage => capacity.cores,
@@ -201,9 +210,9 @@ impl LabSlot {
 
     /// The least and the most steps in which no host had a GPU available.
     ///
-    /// If two hosts had one for 20 and 30 of 60 steps, the lab had none for 10 to 30 steps. Where `NoGpuInLab` was
-    /// recorded, it gives the exact number, which is kept within those bounds because its observer may have missed
-    /// hosts.
+    /// If two hosts had one for 20 and 30 of 60 steps, the lab had none for 10 to 30 steps. The metric `NoGpuInLab`
+    /// measures this directly. Where it was recorded, it gives the exact number, which is kept within those bounds
+    /// because its observer may have missed hosts.
     fn steps_without_gpu(&self) -> Option<(f64, f64)> {
         let (longest, sum) = self.gpu_available?;
         let observed = self.observed as f64;
@@ -232,7 +241,9 @@ fn lab_usage(slots: &[LabSlot], capacities: &[HostCapacity], period_steps: f64) 
     let cell = slots.iter().map(LabSlot::without_host_maxima).fold(Cell::default(), Cell::merge);
     let total = usage(&cell, capacity, period_steps);
 
-    // Hosts that are down have no load, so the lab's load does not follow from its load per core.
+    // The lab's load is the sum of its hosts' tasks. It cannot be computed as load per core times capacity, because the
+    // capacity includes hosts that were down. Below, `load` is an index into `LOADS`, and a value that is unknown in
+    // `total` stays unknown.
     let observed = slots.iter().map(|slot| slot.observed as f64).sum();
     let mean = |load: usize| ratio(slots.iter().map(|slot| slot.task_steps[load]).sum(), observed);
     let max = |load: usize| {

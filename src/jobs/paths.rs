@@ -20,6 +20,7 @@ const INTERPRETER_LINE_BYTES_MAX: u64 = 256;
 /// Fails with the error that would keep the job from starting on this host, in a form that the caller's version knows.
 pub(super) fn check(spec: &JobSpec, log: Option<&Path>) -> Result<(), JobEnd> {
     let result = check_directory(spec).and_then(|()| check_program(spec)).and_then(|()| log.map_or(Ok(()), check_log));
+    // Callers before protocol version 3 do not know these two errors, and get the nearest older ones.
     result.map_err(|end| match end {
         JobEnd::NoInterpreter(_) if spec.version < 3 => JobEnd::NotFound,
         JobEnd::NoLog { message, .. } if spec.version < 3 => JobEnd::SetupFailed(message),
@@ -89,6 +90,8 @@ pub(super) fn find_executable(spec: &JobSpec, program: &OsStr) -> Result<Option<
         None => return Ok(None),
     };
 
+    // If no directory has an executable, a `fault` of a file system is reported first, because it may have hidden the
+    // program. Otherwise `end` says whether a file of that name exists at all.
     let mut end = JobEnd::NotFound;
     let mut fault = None;
     for path in directories.iter().map(|directory| Path::new(&spec.directory).join(directory).join(program)) {
@@ -108,7 +111,8 @@ pub(super) fn find_executable(spec: &JobSpec, program: &OsStr) -> Result<Option<
     Err(fault.unwrap_or(end))
 }
 
-/// The shell that must start the job's command, if that is an exported function or a script without `#!`.
+/// The words to put before the job's command so that a shell starts it, if it is an exported bash function or a script
+/// without `#!`. Otherwise there are none. The shell receives the program as `$0` and its arguments as `$@`.
 pub(super) fn shell_wrapper(spec: &JobSpec) -> &'static [&'static str] {
     let Some(program) = spec.command.first() else { return &[] };
     if is_shell_function(spec, program) {
@@ -149,6 +153,7 @@ pub(super) fn interpreter_words(script: &Path) -> Vec<OsString> {
 }
 
 /// The programs that the `#!` line of `script` needs: its interpreter, and the program that `env` would look up.
+/// `#!/usr/bin/env python3` needs both. If `env` has options, assignments or further words, only `env` is returned.
 fn interpreters(script: &Path) -> Vec<OsString> {
     let line = interpreter_words(script);
     let words: Vec<&[u8]> = line.iter().map(|word| word.as_bytes()).collect();
@@ -180,7 +185,7 @@ pub(super) fn check_log(log: &Path) -> Result<(), JobEnd> {
     })
 }
 
-/// Some file systems report no sizes at all.
+/// Whether the file system has no block left for this user. One that reports no size at all is not full.
 fn is_full(path: &Path) -> bool {
     statvfs(path).is_ok_and(|disk| {
         let free_blocks = if Uid::current().is_root() { disk.blocks_free() } else { disk.blocks_available() };

@@ -95,7 +95,9 @@ pub struct HoldReservationRequest {
     pub acceptable_gpus: u32,
     /// The number of GPUs needed.
     pub count: u8,
-    /// The GPUs on which the job is running, or `Claim::JOB_SLOT` if it runs without any; zero before it starts.
+    /// The GPUs on which the job is running; zero before it starts. A job that runs without GPUs sets `Claim::JOB_SLOT`
+    /// instead, a bit that stands for no GPU. Waiting jobs claim that bit so that they do not all start on one host at
+    /// once.
     pub active_gpu_mask: u32,
     /// The age of the reservation, which a restarted daemon does not know.
     pub age_seconds: u32,
@@ -144,8 +146,8 @@ pub struct WaitStatus {
     pub submitted_unix_micros: u64,
     /// Why the last round failed.
     pub reason: Option<WaitReason>,
-    /// Whether it has long been avoiding hosts that similar requests may be able to use. Those requests then do not
-    /// wait behind this one.
+    /// Whether it has been avoiding some hosts for 10 s or more. The user's similar requests may be able to use those
+    /// hosts, so they then do not wait behind this one.
     pub is_avoiding_hosts: bool,
 }
 

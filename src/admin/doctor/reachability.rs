@@ -124,7 +124,8 @@ fn evaluate_reachability(
     }
 }
 
-/// Whether all seeds are on loopback and the daemon is not. It then rejects a seed that advertises loopback.
+/// Whether all seeds are on loopback while the daemon advertises another address. It then rejects a seed that
+/// advertises loopback.
 fn has_left_seeds_on_loopback(checkup: &Checkup, status: &DaemonStatus) -> bool {
     let is_loopback = |seed: &SeedFinding| {
         seed.machine.starts_with("localhost:")
@@ -218,6 +219,7 @@ fn evaluate_seeds(
     let file = shell::quote_path(context.file);
     let reload_daemon_command = context.reload_daemon_command;
     let rejects = &status.rejects;
+    // An `Own` seed is this host itself, which is of no help in joining.
     let remote_seeds: Vec<&SeedFinding> = checkup.seeds.iter().filter(|seed| seed.state != SeedState::Own).collect();
     if remote_seeds.is_empty() {
         let append = shell::append_command("HOST", context.file, context.sudo);
@@ -243,6 +245,7 @@ fn evaluate_seeds(
     // If this host had peers and all of them shut down cleanly, seeds that do not answer are expected. A name that does
     // not resolve is still a problem.
     let hosts = status.hosts;
+    // The sum omits hosts that announced their departure, so 1 means that only this host remains.
     let is_alone = hosts.fresh + hosts.late + hosts.suspect + hosts.dead == 1;
     let have_peers_left = is_alone && status.last_heard_hundredths.is_some() && !status.isolated;
     if have_peers_left && failing_seeds.iter().all(|seed| seed.state != SeedState::Unresolved) {

@@ -20,9 +20,10 @@ pub(crate) struct HostCounts {
     pub eligible: usize,
     /// Hosts that are listed or chosen.
     pub listed_host_count: usize,
-    /// The default for `--min`.
+    /// The fewest eligible hosts to accept if `--min` is not given. It is 0 for a listing that includes unavailable
+    /// hosts.
     pub min_hosts: usize,
-    /// `-n`
+    /// The number of hosts that `-n` asks for. Listing fewer is an error only with `--strict`.
     pub requested: Option<usize>,
 }
 
@@ -100,6 +101,7 @@ impl HostQuery {
             return Some(Failure::new(Exit::Partial, message, "omit --strict to accept fewer hosts"));
         }
 
+        // An empty result is an error even if the minimum is 0.
         if listed_host_count == 0 {
             let message = if table.hosts.is_empty() { "no host is known" } else { "no host matches" };
             return Some(no_eligible_host_error(message, table));
@@ -119,6 +121,7 @@ impl HostQuery {
 
 /// The error for too few eligible hosts, with a hint that suits the daemon's state.
 pub(crate) fn no_eligible_host_error(message: impl fmt::Display, table: &HostTable) -> Failure {
+    // A table normally contains at least this host, which is missing while it has no address.
     let hint = if table.hosts.is_empty() && table.isolated {
         "this host has no address to advertise yet; run 'peermon status' for details".to_owned()
     } else if is_lone_collector(table) {
@@ -150,7 +153,8 @@ fn lone_collector_hint(table: &HostTable) -> String {
     }
 }
 
-/// Whether the daemon started too recently to have found its peers.
+/// Whether the daemon may not have found its peers yet: it knows at most one host, and has run for less than two report
+/// intervals.
 fn is_daemon_starting(table: &HostTable) -> bool {
     table.hosts.len() <= 1 && table.up_seconds * 100 < u64::from(table.interval_hundredths) * 2
 }

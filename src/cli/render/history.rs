@@ -77,6 +77,8 @@ fn format_value(metric: &str, value: u64, cores: Option<u64>) -> String {
 
 /// The part of a span within `period`. Steps are counted back from the newest: the result reaches back
 /// `steps_from_start` steps, and omits the newest `dropped_steps`, which are after the end of the period.
+///
+/// For a span of 5 min steps that ends now, and a period from 60 to 10 minutes ago, these are 12 and 2.
 #[must_use]
 pub fn trim_to_period(span: &HistorySpan, period: HistoryPeriod) -> HistorySpan {
     let step_seconds = u64::from(span.step_seconds.max(1));
@@ -150,7 +152,9 @@ fn last_sample_age(span: &HistorySpan) -> Option<u64> {
     Some(span.ended_seconds + steps_since_last_sample as u64 * u64::from(span.step_seconds))
 }
 
-/// The first line of a host's history, which must not have been trimmed.
+/// The first line of a host's history: its state and, unless it is up or drained, when it was last seen. That time is
+/// omitted for hourly steps, which are too coarse. The history must not have been trimmed, or its last sample could be
+/// missing.
 #[must_use]
 pub fn format_state(history: &HostHistory, format_time: TimeFormatter<'_>) -> String {
     let mut text = format!("{}: {}", history.name, history.state);
@@ -298,6 +302,7 @@ fn csv_values(figures: &[&MetricSeries], step: usize) -> String {
 /// Describes what the daemon's history does not cover, if anything.
 #[must_use]
 pub fn incomplete_history_warning(history: &HistoryReply, seconds: u64) -> Option<String> {
+    // `without` counts the hosts for which the history had no room.
     if history.without > 0 {
         return Some(format!("the history is full; {} hosts are not recorded", history.without));
     }

@@ -34,7 +34,7 @@ pub(crate) fn in_same_group(cx: &GossipContext, first: NodeId, second: NodeId) -
     groups::common_prefix_bits(first, second) >= group_prefix_bits(cx)
 }
 
-/// A random contact in the group of `id` that matches `predicate`.
+/// A random contact in the group of `id` that is available, is not known to be unreachable, and matches `predicate`.
 pub(crate) fn random_direct_peer_in_group(
     cx: &GossipContext,
     rng: &mut SeededRng,
@@ -43,6 +43,8 @@ pub(crate) fn random_direct_peer_in_group(
 ) -> Option<NodeId> {
     let direct_peers = group_members(cx, id)
         .filter(|(id, host)| is_verified_direct_peer(host) && cx.state_of(*id, host).is_available());
+    // `responsive_ids` lists the live hosts that are neither suspect nor unreachable. A contact that is not yet listed
+    // as live is missing there too, but may be chosen.
     let is_unreachable = |id| cx.live_set.is_live(id) && cx.live_set.responsive_ids.binary_search(&id).is_err();
     let direct_peers: Vec<NodeId> =
         direct_peers.map(|(id, _)| id).filter(|id| !is_unreachable(*id) && predicate(*id)).collect();
@@ -62,6 +64,7 @@ pub(crate) fn random_direct_peer_in_id_range(
     random_direct_peer_in_group(cx, rng, target_id, |_| true)
 }
 
+/// Whether `host` is a contact: it is verified, and a datagram has arrived from the host itself.
 fn is_verified_direct_peer(host: &Host) -> bool {
     host.is_verified() && host.last_heard.is_some()
 }

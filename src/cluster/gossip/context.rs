@@ -48,8 +48,9 @@ impl GossipContext<'_> {
         self.roster.get(id)?.last_heard
     }
 
-    /// Whether `id` has been silent for longer than both 1.25 T and `min_silence`. In a cluster without relays, every
-    /// host is heard once per T.
+    /// Whether no datagram has arrived from `id` itself for longer than both 1.25 T and `min_silence`, or none ever
+    /// has. The 1.25 T allows for one report interval, since hosts that use no relays send each other a report once per
+    /// T.
     pub fn is_silent_for(&self, id: NodeId, min_silence: Duration) -> bool {
         let threshold = (self.expiry_thresholds_of(id).interval * SILENCE_THRESHOLD_PERCENT / 100).max(min_silence);
         self.last_heard(id).is_none_or(|last_heard| self.now.since(last_heard) > threshold)
@@ -80,8 +81,9 @@ impl GossipContext<'_> {
             .filter(move |other| ![id, self.local_id].contains(other) && self.roster.socket_of(*other) == Some(address))
     }
 
-    /// The destination for a reply. A sender whose session differs from the one in its metadata can only decrypt
-    /// replies for the session that it used.
+    /// The destination for a reply. A member is addressed by its id only if it used the session (encryption identity)
+    /// that its stored metadata names. Any other sender, such as a host that has just restarted, is addressed as a
+    /// `Stranger` in the session that it used, because it could not decrypt a reply for another.
     pub fn reply_destination(&self, sender: &Sender) -> Destination {
         match sender.member.filter(|id| self.roster.session_of(*id) == Some(sender.session)) {
             Some(id) => Destination::Member(id),
@@ -142,8 +144,8 @@ pub(crate) enum Effect {
     BroadcastLocalRecord(RecordKind),
     /// Broadcast the local report as a refutation.
     BroadcastRefutation,
-    /// Send the local report to these peers and to our watchers. If the watchers missed it and we then crashed, the
-    /// report could refute their correct suspicion.
+    /// Send the local report to these peers, and also to our watchers. A suspicion names the newest version that the
+    /// watcher holds, so if we crashed, a report that only others had seen would wrongly refute it.
     SendReport(Vec<NodeId>),
     /// Broadcast the local host's departure.
     BroadcastDeparture(Departure),

@@ -97,7 +97,7 @@ pub struct Transmission {
 pub enum TransmitSource {
     /// A reply, sent from the port and, if known, the address that received the request.
     Reply(Option<IpAddr>),
-    /// An unsolicited message, sent from the next port up.
+    /// Anything but a reply. It is sent from the daemon's second port, the gossip port plus one.
     NextPort,
 }
 
@@ -120,7 +120,8 @@ enum QueuedAction {
     Transmission(Transmission),
     /// An output of the state machine, with the local address that received the request.
     Output(Option<IpAddr>, NodeOutput),
-    /// The session is exhausted.
+    /// The session, this daemon's identity for encryption, must be replaced, for example because its datagram counter
+    /// is nearly used up.
     SessionExhausted,
     Backfill(NodeId, BackfillMessage),
     JobList(NodeId, JobListMessage),
@@ -136,7 +137,8 @@ pub struct Membership {
     /// The outputs of the current step.
     outputs: Vec<NodeOutput>,
     is_messaging_disabled: bool,
-    /// Whether the host is leaving, so that no message can wait for a handshake.
+    /// Whether the host is leaving. Messages are then sent at once, even to an address that has not answered a
+    /// handshake.
     is_leaving: bool,
     unresponsive_ip_family: Option<Family>,
     reservations: ReservationEndpoint,
@@ -519,6 +521,7 @@ impl Membership {
 
     fn handle_input_at_local_address(&mut self, now: Timestamp, local_address: Option<IpAddr>, input: NodeInput) {
         self.is_leaving |= matches!(input, NodeInput::Leave);
+        // Any input is an occasion to send the hellos that are due for messages held in `unsent`.
         for id in self.unsent.take_hosts_needing_hello(now) {
             self.queue.extend(
                 self.session.build_hellos_for_member(now, id).map(hello_transmission).map(QueuedAction::Transmission),

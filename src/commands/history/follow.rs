@@ -38,7 +38,8 @@ pub(super) fn run(
     let mut is_connected = true;
     loop {
         let requested_at = clock::now();
-        // Every reply covers the last day. Only the first needs more.
+        // The daemon returns at least the last day's events even for a period of 0. Only the first request may need
+        // more, to reach back `since` seconds.
         let period = HistoryPeriod::last(if filter.is_none() { since.unwrap_or(0) } else { 0 });
         match query.fetch_period(host.cloned(), period) {
             Ok(history) if clock::now().since(requested_at) <= REPLY_LATENCY_MAX => {
@@ -71,13 +72,13 @@ pub(super) fn run(
     }
 }
 
-/// Whether the event is in a backfilled period, and so is not news. An event that this daemon saw itself is printed
-/// before backfill reaches its time.
+/// Whether the event lies in one of the backfilled `periods`, and so is not news. This hides no event that the daemon
+/// saw itself, because those are printed before backfill reaches their time.
 fn is_fetched(event: &LabEvent, periods: &[BackfilledPeriod]) -> bool {
     periods.iter().any(|period| (period.until_seconds..=period.from_seconds).contains(&event.ago_seconds))
 }
 
-/// Whether `event` is a death from which the host has not returned.
+/// Whether `event` is a death, and the latest change of its host's state in `log`.
 fn is_still_dead(event: &LabEvent, log: &[LabEvent]) -> bool {
     event.what == "dead"
         && log.iter().rfind(|other| other.name == event.name && problem_name(other).is_none()) == Some(event)
@@ -162,6 +163,7 @@ impl NewEventFilter {
             if self.event_time(now, event) < self.earliest_new_event_time {
                 return false;
             }
+            // Skip an event that repeats the last one printed for its host and problem.
             let host_and_problem = (event.name.clone(), problem_name(event));
             let last_printed = self.last_printed_events.insert(host_and_problem, event_content(event));
             last_printed != Some(event_content(event))

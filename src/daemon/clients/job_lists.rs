@@ -74,9 +74,11 @@ impl JobListingTasks {
 }
 
 fn list_jobs(user: UserId, scope: JobScope, core: &WakingSender<CoreCommand>) -> Vec<u8> {
+    // The user is named in the query so that hosts can show that user's own jobs. A `Public` listing is anonymous.
     let identified_user = (scope != JobScope::Public && user != UserId::UNKNOWN).then_some(user);
     let viewer = Viewer { name: identified_user.and_then(|user| privileges::name_of_user(user.0)), scope };
 
+    // Root's privilege applies only to the jobs of this host. Other hosts are not told of it.
     let is_root = user.0 == 0 && scope == JobScope::All;
     let (reply, replies) = channel::bounded(1);
     // The core thread ends only with the process.

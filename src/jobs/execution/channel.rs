@@ -42,11 +42,13 @@ pub(super) enum Event {
     /// The caller permits the start. The processes of a job on several hosts connect to this port.
     Start(u16),
     Resize(WindowSize),
+    /// The job is a worker of `peermon workers`, and must stop for this reason.
     Withdraw(WorkerStopReason),
     OutputClosed,
     /// The holder has released the job's resources, because its GPUs have been idle since the command ended.
     IdleTimeout,
     ChildEnded(Pid, JobEnd),
+    /// The supervisor's last message has been written to the caller, or the write has failed.
     ReportSent,
 }
 
@@ -56,6 +58,8 @@ pub(super) fn spawn_event_thread(events: &Sender<Event>, task: impl FnOnce(&Send
     threads::spawn(move || events.send(task(&events)));
 }
 
+/// Sends a message, and copies output and warnings to the job's log, if it has one. Once the job is detached, it only
+/// logs, and returns `NotConnected`.
 pub(super) fn send_to_caller(report: &SupervisorMessage) -> io::Result<()> {
     match report {
         SupervisorMessage::Warning(text) => log::write_notice(text),
@@ -63,6 +67,7 @@ pub(super) fn send_to_caller(report: &SupervisorMessage) -> io::Result<()> {
         _ => {}
     }
 
+    // The lock keeps the frames of different threads apart, and keeps any from following the `Detached` frame.
     let _stdout_lock = io::stdout().lock();
     if IS_DETACHED.load(Ordering::SeqCst) {
         Err(io::ErrorKind::NotConnected.into())
@@ -122,6 +127,9 @@ pub(super) fn relayed_bytes() -> usize {
 }
 
 /// Passes the caller's input to the job. A chunk of `None` ends it.
+///
+/// The caller sends one chunk for each `WantInput`. Several are requested in advance, and one more after each write, so
+/// the input that the job has not read stays bounded.
 pub(super) fn write_input(mut stdin: File, chunks: &Receiver<Option<ByteBuf>>) -> io::Result<()> {
     (0..UNACKED_INPUT_CHUNKS_MAX).try_for_each(|_| send_to_caller(&SupervisorMessage::WantInput))?;
 

@@ -15,7 +15,8 @@ use crate::jobs::control::administrator;
 use crate::jobs::records::{JobProgress, JobRecord, JobStore, StoredJob};
 use crate::model::job::{JobId, JobState};
 
-/// Records without submission details belong to one loop if they are at most this far apart.
+/// Earlier releases made one batch of each *loop*, a series of jobs submitted without a pause. Records without
+/// submission details belong to one loop if they are at most this far apart.
 const LOOP_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// The time of an event that has not happened.
@@ -56,7 +57,8 @@ fn earlier_jobs_of_one_name(store: &JobStore, mut jobs: Vec<&StoredJob>) -> BTre
             }
             Some(original) if earlier_jobs.contains(&original) => {
                 earlier_jobs.insert(record.id);
-                // The latest batch does not wait for this rerun, whose result no command for the name would show.
+                // The rerun belongs to an earlier batch, so commands that select by name would not show its result. The
+                // current batch therefore does not wait for it, unless an earlier release submitted it.
                 if record.store_time().is_some() {
                     continue;
                 }
@@ -85,13 +87,13 @@ struct Batch {
 }
 
 impl Batch {
-    /// Whether the user had seen a result of the settled batch.
+    /// Whether the user saw one of the batch's results between `settled_at` and `time`, both included.
     fn has_ended_by(&self, time: Duration) -> bool {
         self.seen_times.range(self.settled_at..).next().is_some_and(|seen_at| *seen_at <= time)
     }
 
-    /// Makes the batch last until the result of `job` is known. The user's own cancellation or rerun counts as seeing
-    /// it.
+    /// Records when the user saw the result of `job`, and delays `settled_at` until that job is settled. The user's own
+    /// cancellation or rerun of the job counts as seeing its result.
     fn await_result(&mut self, store: &JobStore, job: &StoredJob, rerun_at: Option<Duration>) {
         let id = job.record.id;
         let shown_at = || store.shown_at(id).unwrap_or(NEVER);

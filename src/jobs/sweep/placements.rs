@@ -86,11 +86,13 @@ impl Placements {
             let text = serde_json::to_string(&line)? + "\n";
             bounded_log::append(&self.file(stage)?, &text, PLACEMENTS_BYTES_MAX)
         };
-        // Without the line, a host that fails jobs gets only short pauses.
+        // A lost line only means less evidence against a host that fails jobs, which then declines them for a shorter
+        // time.
         ignore_error("remember the job's host", append());
     }
 
-    /// Whether similar jobs work on hosts other than `host`. [`SimilarJobs::do_better_elsewhere`] has the rule.
+    /// Whether similar jobs work on hosts other than `host`. This gathers each job's placement and progress, and
+    /// [`SimilarJobs::do_better_elsewhere`] decides. `since` selects the submission from which jobs count as recent.
     pub fn do_better_elsewhere(&self, host: NodeId, since: Since, query: &HostQuery) -> bool {
         let environment = &query.settings.environment;
         let lines = self.latest_lines();
@@ -155,6 +157,8 @@ impl Line {
     }
 }
 
+/// A job has worked if it succeeded, or if it ran for a minute or more and was not lost. Such a long run shows that the
+/// host works, even if the job then failed.
 fn progress_of_ended_job(placement: &Placement, end: &EndRecord) -> Progress {
     // The job's host has its own clock, so an implausible end is replaced with the time of the placement.
     let plausible_times = placement.at..=wall_clock();

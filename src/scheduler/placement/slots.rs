@@ -22,7 +22,7 @@ pub enum SlotsPerHost {
     Unspecified,
     /// A fixed number (`-s`).
     Fixed(u32),
-    /// One per logical CPU, after the cap (`-q`).
+    /// One per logical CPU (`-q`), as counted in `HostSlots::cores`.
     PerCpu,
     /// One per physical core (`-s cores`), or per CPU if the host does not report its topology.
     PerCore,
@@ -37,7 +37,8 @@ pub struct HostSlots<'a> {
     pub host: &'a HostView,
     /// The number of slots, or `None` if no count is written.
     pub slots: Option<u32>,
-    /// The host's capped core count.
+    /// The host's logical CPUs. Except under the `classic` policy, ranking caps them at 8 times the median of the
+    /// eligible hosts, in case the count is false.
     pub cores: u32,
 }
 
@@ -135,6 +136,8 @@ pub fn assign_equal_slots<'a>(
         sizes.insert(sizes.partition_point(|size| *size >= candidate.rank_count()), candidate.rank_count());
         // Try the `count` largest hosts, each with a share that fits the smallest of them, whose size is `size`.
         for (count, &size) in (1_u32..).zip(&sizes) {
+            // `Cpus` may exceed the total, so each host gives the full `size`. `CpusExactly` may not: for 12 CPUs, two
+            // hosts of 8 give 6 each.
             let share = if request == SlotRequest::Cpus(total) { size } else { size.min(total / count) };
             let shortfall = total.saturating_sub(share.saturating_mul(count));
             if shortfall < best.shortfall {

@@ -33,6 +33,7 @@ struct IndirectProbe {
     probe_request: Inquiry,
     started_at: Timestamp,
     pings_sent: u8,
+    /// When the next ping or the `Silent` verdict is due. Once there is a verdict, when the probe expires.
     next_step_at: Timestamp,
     cached_result: Option<Verdict>,
     /// Whether the requester has been sent a newer report of the suspect.
@@ -49,7 +50,10 @@ impl IndirectProbes {
         *self = Self::default();
     }
 
-    /// Starts a probe. A retransmitted request gets the cached verdict, if there is one.
+    /// Handles a watcher's request, unless the suspect's metadata is unknown here.
+    ///
+    /// If the suspect was heard during the reported silence, the answer is `Alive` at once. Otherwise a retransmitted
+    /// request gets the cached verdict, if there is one, and a new request starts a probe, if there is room.
     pub fn handle_probe_request(
         &mut self,
         cx: &GossipContext,
@@ -168,7 +172,8 @@ fn send_probe_result(requester: Destination, probe_request: Inquiry, probe_resul
     if let (Verdict::Alive, Destination::Member(watcher)) = (probe_result, requester)
         && watcher != probe_request.suspect
     {
-        // An inquiry with zero silence is a notice, not a probe request. The suspect replies with a current report.
+        // An inquiry with zero silence is a notice, not a probe request, and its `suspect` field names the watcher that
+        // cannot hear the receiver. The receiver replies with a current report.
         let one_way_link_notice = Inquiry { token: probe_request.token, suspect: watcher, silence: Age::default() };
         out.push(Effect::Send(Destination::Member(probe_request.suspect), Message::Inquire(one_way_link_notice)));
     }

@@ -40,6 +40,8 @@ impl Node {
         if previous.live_ids != self.live_set.live_ids {
             self.components.reachability.retain_known_peers(|id| self.roster.get(id).is_some());
         }
+        // Hosts monitor their neighbours among the *responsive* hosts: the live ones that are neither suspect nor
+        // unreachable.
         if previous.responsive_ids != self.live_set.responsive_ids {
             self.with_components(now, |components, cx, out| {
                 components.failure_detector.update_watch_assignments(cx, out)
@@ -47,6 +49,8 @@ impl Node {
         }
     }
 
+    /// Removes `id`, and tells the encryption layer to forget it. That layer learns of a host from its metadata, so it
+    /// need not be told about a host without any.
     pub(super) fn remove_host_and_session(&mut self, id: NodeId) {
         if self.remove_host(id).is_some_and(|host| host.metadata.is_some()) {
             self.out.push(NodeOutput::RemoveMember(id));

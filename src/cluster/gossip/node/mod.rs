@@ -192,6 +192,8 @@ impl Node {
             return now;
         }
 
+        // Traffic since the failure detector set its deadline may allow a later one. Recompute that deadline only if it
+        // would cause the next wake-up.
         let non_heartbeat_deadline = self.components.deadline(&self.context(now)).min(self.live_set.deadline());
         if self.components.failure_detector.deadline().is_some_and(|deadline| deadline < non_heartbeat_deadline) {
             self.with_components(now, |components, cx, _| {
@@ -269,11 +271,13 @@ impl Node {
             if matches!(message, Message::Pong { .. }) {
                 self.record_reply(id);
             }
+            // The first call ends this host's isolation, and the second notes that the peer is alive.
             self.record_datagram_from_member(now, id);
             self.record_datagram_from_host(now, id);
         }
 
         match message {
+            // The sender's own records, which we relay to our group: the hosts that share our first `bits` id bits.
             Message::Handover { bits, urgency, records } => {
                 let mut outcome = self.merge_records(now, sender, queue_delay, records);
                 self.with_components(now, |components, cx, _| {
@@ -292,6 +296,7 @@ impl Node {
                 let outcome = self.merge_records(now, sender, queue_delay, records);
                 self.record_sync_response(now, sender, outcome.new_metadata_count);
             }
+            // A request for reports that are newer than the `known` versions.
             Message::Look { known } => {
                 // A peer that asks us for only our own report keeps missing it, so our relay to that peer may have
                 // failed.
@@ -305,6 +310,7 @@ impl Node {
                 let requester = self.context(now).reply_destination(sender);
                 self.with_components(now, |_, cx, out| handle_report_request(cx, requester, &known, out));
             }
+            // This and the next five messages compare and repair host metadata (*cards*); see `repair::digests`.
             Message::CardHash { hash, confirm: wants_digest_match_reply } => {
                 self.with_components(now, |_, cx, out| handle_digest(cx, sender, hash, wants_digest_match_reply, out));
             }

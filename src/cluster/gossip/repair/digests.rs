@@ -115,7 +115,7 @@ struct PeerBackoff {
 pub(crate) struct MetadataRequest<'a> {
     /// Destination of the response.
     pub requester: Destination,
-    /// The requesting member, regardless of session.
+    /// The requester's id, if it is a known member. Its own metadata is not offered as a record that it lacks.
     pub member: Option<NodeId>,
     pub from: NodeId,
     pub to: NodeId,
@@ -200,7 +200,8 @@ pub(crate) fn differing_buckets(cx: &GossipContext, hashes: &[u32]) -> Vec<usize
     differing_buckets_in_scope(cx, DigestScope::AllStored, hashes)
 }
 
-/// Excludes buckets that differ only by our unverified hosts, since the peer has nothing new in them.
+/// The `differing` buckets that still differ when our unverified hosts are left out. In the others, the peer has
+/// exactly our verified hosts, and so nothing new.
 pub(crate) fn buckets_with_new_records(cx: &GossipContext, hashes: &[u32], differing: Vec<usize>) -> Vec<usize> {
     let differing_verified_buckets = differing_buckets_in_scope(cx, DigestScope::VerifiedAndRequester(None), hashes);
     differing.into_iter().filter(|bucket| differing_verified_buckets.contains(bucket)).collect()
@@ -256,6 +257,8 @@ impl DigestSync {
         self.next_sync_at
     }
 
+    /// When the process must wake for the next comparison. A routine one may be `SYNC_TIMER_SLACK` late, so that it can
+    /// share another timer's wake-up. One during a fast sync may not.
     pub fn deadline(&self) -> Timestamp {
         if self.next_sync_at <= self.fast_sync_until {
             return self.next_sync_at;
@@ -342,8 +345,12 @@ impl DigestSync {
         self.backoffs.remove(&peer);
     }
 
-    /// Builds range requests that each fit a datagram, merging nearby ranges. During the initial sync, ranges merge
-    /// only within one broadcast group, because each request goes to a member of that group.
+    /// Builds the `AskCards` requests for the `differing` buckets. Each names an id range and the versions that we hold
+    /// in it, and must fit one datagram. Successive buckets share a range while their versions fit, and a bucket with
+    /// too many is split.
+    ///
+    /// During the initial sync, a range is extended only within one *group*, the hosts that share an id prefix, because
+    /// each request goes to a member of that group.
     pub fn build_requests(&self, cx: &GossipContext, differing: &[usize]) -> Vec<Message> {
         let mut requests = Vec::new();
         let mut pending_range: Option<(NodeId, NodeId, Vec<KnownVersion>)> = None;
