@@ -42,6 +42,7 @@ impl TrendCache {
         for step in missing_steps {
             let seconds_ago = (last_step - step) * TREND_STEP_SECONDS + elapsed_seconds % TREND_STEP_SECONDS;
             let history = query.fetch_history(&HistoryQuery::Then(seconds_ago as u32))?;
+            // `since_seconds` is how far back the history reaches. An earlier step is cached as empty.
             let samples = if seconds_ago <= history.since_seconds { history.hosts } else { Vec::new() };
             let loads = samples
                 .iter()

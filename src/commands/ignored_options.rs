@@ -59,6 +59,7 @@ fn ssh_modes(args: &SshArgs) -> Vec<Mode> {
     } else if args.ignores_filters() {
         modes.push(("--host or --back", &[RANKING, EXCLUSIONS, REQUIREMENTS, COUNTS]));
     } else if args.host.is_some() || args.back {
+        // With `--gpu` and without `--print`, the reservation checks the filters even on a named host.
         modes.push(("--host or --back", &[RANKING, COUNTS, "max-age"]));
     } else if args.target.as_ref().is_some_and(|target| target.pool.is_some()) {
         modes.push(("@POOL", &["pool"]));

@@ -10,7 +10,8 @@ use crate::model::HostView;
 use crate::model::cbor::{CborError, Reader, Writer};
 
 /// Oversized metadata loses the CPU description and the disk percentage, and then the facts with the highest numbers.
-/// This fact therefore displaces only those two.
+/// Apart from those two, no metadata fact has a higher number than this one, so the consumers are dropped before any
+/// other fact.
 const FACT_NUMBER: u32 = 51;
 
 /// The most consumers that a host lists.
@@ -144,7 +145,8 @@ impl Consumers {
     pub fn add_to_facts(mut self, facts: &mut HostFacts, metadata_len_max: usize) {
         loop {
             facts.metadata_facts.put(FACT_NUMBER, &self.encode());
-            // If trimming drops this fact, try again without the lightest consumer.
+            // `trim_metadata` returns how many facts it dropped, not counting the CPU description and the disk
+            // percentage. If it dropped any, try again without the lightest consumer.
             if facts.trim_metadata(metadata_len_max) == 0 {
                 return;
             }

@@ -92,6 +92,7 @@ impl History {
                 reached = steps.end;
                 break;
             };
+            // Keep one byte for the null that ends the excerpt.
             let Some((segment, end)) = self.fit_segment(id, run, to, room.saturating_sub(out.len() + 1)) else { break };
             out.append_raw_bytes(&segment);
             reached = end;
@@ -221,17 +222,20 @@ impl History {
             Status::Unknown => true,
             Status::Up => false,
             Status::Down => {
-                // A report that the host was up wins if it comes from the host itself, which may have been cut off. It
-                // also wins against the host's own record of being down, which may start too early.
+                // `run` is the part of a stored outage that `segment` covers. `knows_better` means that a better
+                // witness says that the host was up. The host itself is one, because it may only have been cut off. So
+                // is any source if the outage is the host's own account of itself, which may start too early.
                 let is_own_account = run.source == Some(id) || self.contact.local_id() == Some(id);
-                // A source may also correct its own report of an outage. An older daemon has a log for each of the
-                // host's addresses, and shows the host as down at those that it is not using.
+                // A source may also correct an outage that it reported itself, if the segment starts within that
+                // outage. No address is compared, but addresses are the cause: an older daemon has a log for each of
+                // the host's addresses, and shows the host as down in those that are not in use.
                 let is_other_address =
                     run.source == source && presence.at(run.steps.start).steps.start <= segment.steps.start;
                 let knows_better = status == Status::Up && (source == Some(id) || is_own_account || is_other_address);
-                // Two observers differ by a few steps at the ends of a real outage. A better witness therefore
-                // overrides an outage of up to 30 s only if that witness also supplied the step before it, or if the
-                // outage lies inside the segment.
+                // Two observers differ by a few steps at the ends of a real outage, so an overlap of up to 30 s is not
+                // enough by itself. It counts if the same source supplied the step before it (`is_continued`), or if
+                // the segment extends beyond it on both sides (`is_inside`). The segment is cut at `wanted.end`, so
+                // there only the earlier side is tested.
                 let is_continued = presence.at(run.steps.start.saturating_sub(1)).source == source;
                 let is_inside = segment.steps.start < run.steps.start
                     && (run.steps.end < segment.steps.end || run.steps.end == wanted.end);

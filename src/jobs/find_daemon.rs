@@ -56,6 +56,9 @@ impl DaemonLocator {
             return self.verify_shared_daemon(connect(DaemonSelector::At(DaemonLocation::Socket(socket))));
         }
 
+        // Take the first daemon that has the chosen host's id. Try the caller's port (or the default), then the daemon
+        // configured here, and then the other local sockets. If none matches, `error` blames another user only if the
+        // caller used a port and its listener here is untrusted.
         let port = self.port.as_ref().and_then(|port| port.parse().ok()).unwrap_or(Port::CLIENT);
         let (port_client, error) = match connect(DaemonSelector::OfPort(port)) {
             Err(ClientError::Untrusted(_)) if self.port.is_some() => (None, FindDaemonError::OtherUser),

@@ -38,8 +38,14 @@ pub struct Inquiry {
     pub token: u32,
     /// The host to probe. The receiver takes the address from its own table.
     pub suspect: NodeId,
-    /// Time since the sender last heard from the suspect. Zero means that the sender hears the suspect, but the suspect
-    /// does not hear the receiver. A sender that names itself is requesting a ping.
+    /// The time since the sender began to ping the suspect. Only contact within that time shows that the suspect is
+    /// alive.
+    ///
+    /// Two forms have another purpose:
+    ///
+    /// - If the sender names itself as the suspect, it only wants to be pinged.
+    /// - Otherwise, zero is a notice of a broken link: the sender hears both the receiver and `suspect`, but `suspect`
+    ///   does not hear the receiver.
     pub silence: Age,
 }
 

@@ -31,7 +31,8 @@ pub fn quote_path(path: &Path) -> String {
     quote(&path.to_string_lossy())
 }
 
-/// The prefix of a suggested command that needs root. It is empty only if the user's shell is root's.
+/// The prefix of a suggested command that needs root. It is empty only if this process runs as root and not through
+/// sudo, because the user types the command in the shell from which this process was started.
 #[must_use]
 pub fn sudo_prefix() -> &'static str {
     if privileges::current_uid() == 0 { same_user_prefix() } else { "sudo " }
@@ -43,7 +44,8 @@ pub fn same_user_prefix() -> &'static str {
     if privileges::current_uid() == 0 && env::var_os("SUDO_USER").is_some() { "sudo " } else { "" }
 }
 
-/// The command that appends `word` to `file` as a line, in the file's encoding. `sudo` is the prefix that writing to it needs.
+/// The command that appends `word` to `file` as a line, in the file's encoding. `word` is not quoted, so it must be
+/// safe in a shell. `sudo` is the prefix that writing to the file needs.
 #[must_use]
 pub fn append_command(word: &str, file: &Path, sudo: &str) -> String {
     // Reading a pipe would block.

@@ -146,6 +146,7 @@ impl World {
             return;
         }
 
+        // The network may duplicate the datagram, and lose either copy. Each copy that arrives has a delay.
         let [first, second] = self.network.delivery_delays(&mut self.rng, host, target);
         if let Some(delay) = second {
             self.schedule_arrival(delay, target, from, to, bytes.clone());
@@ -155,7 +156,8 @@ impl World {
         }
     }
 
-    /// Whether the sender's neighbour table has room for that address.
+    /// Whether the sender's neighbour table has room for `target`. A host in another segment is reached through the
+    /// router, and needs no entry.
     fn try_arp_lookup(&mut self, host: usize, target: usize) -> bool {
         if host / self.hosts_per_segment != target / self.hosts_per_segment {
             self.neighbours[host].destinations.insert(target);
@@ -169,7 +171,8 @@ impl World {
         self.schedule(self.now.after(delay), host, SimEvent::Arrival { from, to, bytes });
     }
 
-    /// Sends an ICMP port unreachable error for `to`, which the sender receives unless the network drops it.
+    /// `host` answers a datagram from `from` with an ICMP error, which says that the port at `address` is closed. The
+    /// network may drop the error.
     pub fn send_port_unreachable(&mut self, host: usize, from: SocketAddr, address: SocketAddr) {
         let Some(hosts_at_ip) = self.hosts_by_address.get(&from.ip()) else { return };
         let Some(target) = self.rng.choose(hosts_at_ip).copied() else { return };

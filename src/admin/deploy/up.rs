@@ -385,6 +385,7 @@ impl DeploymentPlan<'_> {
     /// Whether the host already runs a responsive, up-to-date daemon with the desired configuration.
     fn is_up_to_date(&self, profile: &HostProfile) -> bool {
         let matches_plan = |daemon: &DeployedDaemon| {
+            // `saying` is the daemon's status, or `None` if it does not respond.
             daemon.saying.as_ref().is_some_and(|status| status.share == self.share)
                 && Some(&daemon.version) == profile.version.as_ref()
                 && daemon.build == profile.build_id

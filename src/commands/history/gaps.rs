@@ -27,7 +27,8 @@ impl Group<'_> {
     }
 }
 
-/// Prints the fetched periods and the gaps. With `needs_start`, it also warns if the history starts within `period`.
+/// Prints the fetched periods and the gaps, and warns if the daemon's history is full or too short. With `needs_start`,
+/// the history must reach back to the start of `period`, and otherwise only to its end.
 pub(super) fn report(
     history: &HistoryReply,
     unobserved: Option<&[UnobservedPeriod]>,

@@ -38,7 +38,8 @@ impl Job {
         }
     }
 
-    /// Whether a host may contribute only some of its cores, as with `-s cores -x`.
+    /// Whether a host may contribute only some of its cores. That needs one slot per core and a request for a total of
+    /// slots instead of hosts, as in `-s cores -x -n 12`.
     fn may_split_hosts(&self) -> bool {
         self.slots == SlotsPerHost::PerCore && !matches!(self.request, SlotRequest::Hosts(_))
     }
@@ -147,6 +148,8 @@ pub(super) fn warn_if_crowded(
     ));
 }
 
+/// The hosts on which the busy CPUs, without pending work, and the new ranks together exceed the CPU count. A host
+/// whose count is unknown is included.
 fn crowded_hosts<'a>(chosen: &[HostSlots<'a>]) -> Vec<&'a HostView> {
     let crowded = chosen
         .iter()

@@ -86,6 +86,7 @@ pub(super) const STATUS_FACT: Fact = Fact::optional(
     details::STATUS_FACT_NUMBER,
     FactKind::Report,
     &[],
+    // One byte for the queue length, and then at most one status byte per slot.
     |bytes| (2..=1 + GPUS_MAX).contains(&bytes.len()),
     // The queue length can wait for the next regular report.
     |published, current| {
@@ -142,6 +143,7 @@ fn total_and_free_counts(host: &HostView) -> Option<(u64, Option<u64>)> {
             }
         }
     }
+    // The free count is unknown if no GPU's state is known, but 0 if there is no GPU to count.
     Some((count, free.or((count == 0).then_some(0))))
 }
 
@@ -206,6 +208,7 @@ impl Gpus {
     /// One entry per slot of `host`, including failed cards and any user names that it shares.
     #[must_use]
     pub fn from_host_including_unusable(host: &HostView) -> Option<Self> {
+        // In a client's view, `further` holds the optional facts of both the report and the metadata.
         Self::decode(&host.further, &host.further)
             .or_else(|| HostFlags::from_host(host).has_no_gpus.then(Self::default))
     }
@@ -239,6 +242,7 @@ impl Gpus {
         driver_memory::write(list, &mut facts.metadata_facts);
 
         usage::write(self.trouble, list, &mut facts.report_facts);
+        // The sensor does not know the queue length, so it writes 0.
         details::write_gpu_statuses(list, 0, &mut facts.report_facts);
         if self.trouble.is_none() {
             details::write_temperatures(list, &mut facts.report_facts);
@@ -384,6 +388,7 @@ impl Gpus {
         }
     }
 
+    /// The most free memory on one GPU, omitting those that accept no further compute process (`closed`).
     fn max_free_memory(&self) -> Option<u64> {
         self.list.iter().filter(|gpu| !gpu.closed).filter_map(|gpu| gpu.memory_free_bytes).max()
     }

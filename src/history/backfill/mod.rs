@@ -152,6 +152,8 @@ impl History {
         Some((fetch.peer, BackfillMessage::Asked(request.into())))
     }
 
+    /// Ends a fetch that is unanswered or overdue. Its peer is not asked for five minutes, and the pause doubles each
+    /// time until a fetch from that peer completes.
     fn abandon_stalled_fetch(&mut self) {
         let step = self.step;
         let is_stalled = |fetch: &mut Fetch| fetch.silent_steps >= SILENT_STEPS_MAX || step >= fetch.deadline_step;
@@ -298,6 +300,8 @@ impl History {
                 let next = read_cursor(reader)?;
                 while !reader.is_empty() {
                     let excerpt = read_excerpt(reader)?;
+                    // A peer that was asked about itself may report no other host. `stored_id` recognises it by name if
+                    // the excerpt has another id.
                     if fetch.is_about_lab || self.stored_id(excerpt.id, &excerpt.name) == fetch.peer {
                         fetch.has_new_data |= self.merge_excerpt(excerpt, &fetch.steps, Some(fetch.peer));
                     }

@@ -201,6 +201,8 @@ fn run_single_host_job(
 
     let handle = job.handle();
     let is_committed = Cell::new(false);
+    // Only a job that needs an explicit start, such as a detached one, reaches this closure. An ordinary job starts as
+    // soon as it is ready, and is never marked as committed.
     let outcome = wait_for_job(job, placed_job, monitor, console, |_, supervisor| {
         if observer.try_authorize_start(std::slice::from_ref(&placed_job.host), supervisor) {
             is_committed.set(true);

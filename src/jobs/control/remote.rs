@@ -135,6 +135,7 @@ impl RemoteHost {
         if let Ok(details) = serde_json::from_str(&reply) {
             return Ok(details);
         }
+        // An older peermon ignores `pid`, and replies with the job's note as plain text.
         Ok(LiveDetails { note: Some(reply).filter(|note| !note.is_empty()), memory: None })
     }
 
@@ -204,6 +205,8 @@ impl RemoteHost {
             SshRunError::Aborted(_) => RemoteError::OutputClosed,
         })?;
 
+        // `reply` is `None` if a banner never arrived. The login is then blamed only if ssh itself failed or was
+        // killed.
         match (reply, status.code()) {
             (Some(Ok(reply)), Some(0)) => Ok(reply),
             (Some(Err(error)), _) if error.raw_os_error().is_some() => {

@@ -133,7 +133,8 @@ impl DetachedLaunch {
         if self.submission.is_attended { StartMode::Foreground } else { StartMode::Queued }
     }
 
-    /// Finds out whether the job could start now, without starting it.
+    /// Finds out whether the job could start now, without starting it, and reports that to the runner. A launch that
+    /// does only this is a *check* (`is_check`).
     pub fn check(&self, search: HostSearch<'_>) -> Result<JobStatus, GiveUp> {
         self.queue.check_writable().map_err(self.queue.failure("write to"))?;
         print_report(&recheck::run(&self.submission, search)?);
@@ -353,6 +354,7 @@ impl LaunchObserver for DetachedLaunch {
     fn begin_logins(&self, connections: &[Connection]) {
         let Some(key) = self.login_key() else { return };
         let history = LoginHistory::for_queue(&self.queue);
+        // A login to one host takes that host's lock. All jobs on several hosts share one lock.
         let name = if let [only] = connections { only.host.id.as_u64().to_string() } else { "ranks".to_owned() };
         let has_worked = |connection: &Connection| {
             connection.ssh.is_none() || history.has_check_passed_recently(&(&key, connection.host.id))

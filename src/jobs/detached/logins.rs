@@ -1,5 +1,7 @@
 //! What the processes of one queue have learnt about unattended logins, as files in one directory.
 //!
+//! A *check* is a login that starts nothing, and only finds out whether a job could start with nobody present.
+//!
 //! A passed check is remembered, so that a loop of submissions logs in once. A refusal is remembered for the
 //! credentials that were refused, so that a thousand jobs do not get their host banned: sshd's `PerSourcePenalties`
 //! blocks it after four failures in a row. Writes may fail: that only repeats a login.
@@ -172,7 +174,8 @@ impl LoginHistory {
     }
 
     /// Forgets the refusals if a retry of their logins is due, and counts that retry. Returns the time until it is due,
-    /// or `None` if no refusal is left.
+    /// or `None` if no refusal is left. If `is_user_present`, the first retry is due at once, because the user may just
+    /// have repaired the host.
     pub fn expire_refusals(&self, is_user_present: bool) -> Option<Duration> {
         let refused_at = self.refusal_names().filter_map(|name| self.modified(&name)).max()?;
         let count = fs::read_to_string(self.0.join(RETRIES_FILE)).ok().and_then(|text| text.parse().ok());

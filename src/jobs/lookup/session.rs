@@ -306,6 +306,9 @@ impl JobSnapshot {
         // Another boot id under this host's kernel name means a reboot or a clone. Assume a reboot if the network knows
         // this host under the job's host name, and the daemon's list does not suggest that a clone runs the job.
         let has_rebooted = || {
+            // A supervisor that is still listed cannot have died in a reboot. A coordinator is never listed, so for
+            // several hosts, suspect a clone if the job is listed and no host in the table has the submitting host's
+            // kernel name.
             let may_be_clone = match start.hosts[..] {
                 [_] => self.lists_supervisor(record.id, start),
                 _ => self.host(&record.origin).is_none() && self.list.jobs.iter().any(|job| job.id == record.id),
@@ -313,7 +316,7 @@ impl JobSnapshot {
             !may_be_clone && self.local_host_view().is_some_and(|own| own.name.as_str() == host)
         };
         // The job is local if it uses this account, and its owner belongs to this container or to an earlier boot of
-        // this host.
+        // this host. `is_running` is `None` for another host or container; whether the owner still runs is irrelevant.
         let is_visible = start.owner.host == local_hostname() && start.owner.is_running().is_some();
         if ssh.is_own_account() && is_visible && (start.owner.is_of_this_boot() || has_rebooted()) {
             JobLocation::Local

@@ -40,9 +40,9 @@ pub(crate) struct Destination {
 pub(crate) struct SshConnection {
     /// The ssh command up to the destination. The remote command follows.
     pub command: SshCommand,
-    /// Why the host's name is not verified, if it is not. Configured agent and X11 forwarding is then turned off. A job
-    /// also gets only a minimal environment by default, unless the lookup found no address and a recent one found the
-    /// host.
+    /// Why the host's name is not trusted, if it is not. Configured agent and X11 forwarding is then turned off. A job
+    /// also gets only a minimal environment by default, unless the name has no address at present and a recent lookup
+    /// resolved it to this host (`NameStatus::Remembered`).
     pub distrust_reason: Option<String>,
     pub name_status: NameStatus,
     /// The name of the user's own account, in case it cannot be looked up.
@@ -96,8 +96,8 @@ impl LoginAccount {
 }
 
 impl Launcher<'_> {
-    /// Probes the hosts in order and hands the first successful connection to ssh.
-    /// If all of them `have_failed_before` and fail again, they are not listed again.
+    /// Probes the hosts in order and hands the first successful connection to ssh. `have_failed_before` means that the
+    /// user has already seen all of them fail. If none answers this time either, they are not listed again.
     pub fn probe(&self, candidates: &[&HostView], have_failed_before: bool) -> Result<Destination, Failure> {
         if self.is_direct(candidates[0].id) {
             return Ok(Destination { host: candidates[0].clone(), ssh: None });
@@ -258,6 +258,8 @@ impl Launcher<'_> {
         result.ok()
     }
 
+    /// Whether the name of `host` is trusted even if it does not resolve to the host's address. That holds if the user
+    /// lists the trusted names in `[ssh] names`, or if plain `ssh` logs in to this machine itself.
     fn is_trusted_without_lookup(&self, host: &HostView) -> bool {
         if self.query.settings.files.ssh.names.is_some() {
             return true;

@@ -172,6 +172,7 @@ impl Relay {
     }
 
     fn enqueue_routine_report(&mut self, id: NodeId, prefix_bits: u8, deadline: Timestamp) {
+        // If the report is already queued, keep the shorter prefix: its group includes that of the longer one.
         let queued_prefix_bits = self.routine_report_queue.entry(id).or_insert(prefix_bits);
         *queued_prefix_bits = (*queued_prefix_bits).min(prefix_bits);
         self.routine_flush_at = Some(self.routine_flush_at.map_or(deadline, |earlier| earlier.min(deadline)));
@@ -483,6 +484,7 @@ impl Relay {
         self.relayed_versions.retain(|_, (_, queued_at)| cx.now.since(*queued_at) < DEDUP_CACHE_TTL);
 
         // Metadata is sent with its host's report, so skip a queued report if the metadata reaches the same hosts.
+        // Suspicions and departures are never skipped: `metadata_key` keeps their priority, which no metadata has.
         let is_sent_with_metadata = |record_ref: &RecordRef, prefix_bits: u8| {
             let metadata_key = RecordRef { kind: RecordKind::Card as u32, ..*record_ref }.dedup_key();
             !record_ref.is_metadata()

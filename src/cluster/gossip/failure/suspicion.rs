@@ -137,6 +137,7 @@ impl SuspicionChecks {
         }
 
         let was_recently_heard = Self::was_recently_heard(cx, host);
+        // Only a datagram that arrived after the suspicion was raised proves that the suspect is alive.
         let is_alive = host.last_heard > Some(raised_at);
         let is_refuted = !host.has_unrefuted_suspicion();
 
@@ -171,6 +172,8 @@ impl SuspicionChecks {
             return;
         }
 
+        // The watchers of `id` are its successors on the ring of ids, which wraps around from the highest to the
+        // lowest.
         let (before, after) =
             cx.live_set.responsive_ids.split_at(cx.live_set.responsive_ids.partition_point(|other| *other <= id));
         let others = after.iter().chain(before).copied().filter(|other| ![id, cx.local_id].contains(other));

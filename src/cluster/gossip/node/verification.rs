@@ -14,6 +14,8 @@ impl Node {
     pub(super) fn confirming_peer_address(&self, sender: &Sender) -> Option<IpAddr> {
         let is_verified_sender =
             |id: &NodeId| self.roster.is_verified(*id) && self.roster.session_of(*id) == Some(sender.session);
+        // A verified member in its current session vouches under its stored address. Any other sender vouches under its
+        // source address, and only if it has recently answered there in this session.
         match sender.member.filter(is_verified_sender) {
             Some(id) => self.roster.socket_of(id).map(|address| address.ip()),
             None => self.components.address_validator.is_validated(sender).then(|| sender.address.ip().to_canonical()),
@@ -27,6 +29,8 @@ impl Node {
             return;
         }
 
+        // Except while this host is joining, an address may vouch for only so many hosts per period. This limits the
+        // hosts that a member can invent.
         let is_within_quota = self.with_components(now, |components, cx, _| {
             components.host_verifier.try_consume_confirmation_quota(cx, confirming_peer)
         });
@@ -52,7 +56,8 @@ impl Node {
         self.live_set.invalidate();
     }
 
-    /// Treats a matching digest as vouching for every metadata record that it covered.
+    /// Treats a matching digest as vouching for every metadata record that it covered. Our digest covered the table up
+    /// to `compared_at`, so the match says nothing about a session that we first saw later.
     pub(super) fn confirm_hosts_in_digest(&mut self, now: Timestamp, sender: &Sender) {
         if let Some(compared_at) = self.components.host_verifier.take_digest_comparison(sender.session) {
             self.confirm_hosts_known_to_sender(now, sender, |_, first_seen| first_seen <= compared_at);

@@ -69,6 +69,7 @@ impl<'a> HostChooser<'a> {
                 None
             })
         });
+        // `idle_time` is `None` while a connection is open, and such a choice never expires.
         let previous_choice = previous_choice.filter(|record| record.idle_time.is_none_or(|idle| idle < IDLE_TIMEOUT));
         Self { store, previous_choice, ..Self::stateless(query, console) }
     }
