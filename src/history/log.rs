@@ -51,14 +51,18 @@ impl HostLog {
         self.presence.runs(0..self.presence.end()).any(|run| run.status == Status::Up && run.is_first_hand())
     }
 
-    /// Whether `event` is a departure, and none is known from about that time.
+    /// Whether `event` is a *departure* (suspected, left or dead), and none is stored within five minutes of it.
     pub fn lacks_departure(&self, event: Event<'_>) -> bool {
         let later = self.stored_events.since(event.step.saturating_sub(STEPS_PER_CELL));
         let mut nearby = later.take_while(|known| known.step <= event.step + STEPS_PER_CELL);
         event.is_departure() && !nearby.any(|known| known.is_departure())
     }
 
-    /// Each event once, oldest first.
+    /// The combined account of all observers, oldest first.
+    ///
+    /// False reports of crashes are dropped, and departures are corrected. One pass then drops repetitions, renames
+    /// state changes to fit the previous one, and adds the returns that no observer logged. For example, if two
+    /// observers log `dead` for the same outage, only the earlier event remains.
     pub fn events(&self) -> Vec<Event<'_>> {
         let credible = self.stored_events.iter().filter(|event| !self.is_refuted_crash(*event));
         let mut accounts: Vec<Event<'_>> = credible.map(|event| self.corrected(event)).collect();
@@ -73,6 +77,8 @@ impl HostLog {
                 last_change = Some(back);
             }
 
+            // An event without a state, such as a full disk or `unreachable`, is compared with the last one about the
+            // same problem. A change of state is compared with the last change.
             if event.state().is_none() {
                 let previous = problems.insert(event.problem_name(), event);
                 if previous.is_some_and(|previous| self.repeats_problem(previous, event)) {
@@ -104,6 +110,7 @@ impl HostLog {
             (Some(previous), EventKind::Joined | EventKind::Back | EventKind::Undrained) if previous.is_departure() => {
                 Some(EventKind::Back)
             }
+            // The host had not departed, and the caller has dropped repeated states, so it must have been drained.
             (Some(_), EventKind::Joined | EventKind::Back) => Some(EventKind::Undrained),
             // A first change is dropped if the host was known well before it `joined`, or if a peer saw it up just
             // before it came `back`.
@@ -143,6 +150,8 @@ impl HostLog {
         }
 
         let is_own_account = event.kind == EventKind::Left || matches!(event.reason, UNCLEAN_STOP | SUSPENDED);
+        // `end` is when the host stopped being up. For its own account, that includes any further time in which peers
+        // saw it up.
         let end = match self.seen_by_peers_until(run.steps.end) {
             Some(end) if is_own_account => end,
             _ => run.steps.end,
@@ -183,6 +192,7 @@ impl HostLog {
         match event.kind {
             kind if kind != previous.kind => false,
             EventKind::Recovered => true,
+            // A host counts as unreachable only once per run.
             EventKind::Unreachable => previous.step >= run_start,
             // A problem is not new within five minutes of its previous event, or of the start of the run.
             _ => event.step < run_start.max(previous.step) + STEPS_PER_CELL,
@@ -190,6 +200,8 @@ impl HostLog {
     }
 }
 
+/// Whether `event` adds nothing to the `previous` change of state. After `left` or `dead`, neither `suspected` nor
+/// `dead` is news. A second drain is news if its reason differs.
 fn repeats_state(previous: Event<'_>, event: Event<'_>) -> bool {
     match (previous.kind, event.kind) {
         (EventKind::Left | EventKind::Dead, EventKind::Suspected | EventKind::Dead) => true,

@@ -193,7 +193,8 @@ impl Format2 {
         }
     }
 
-    /// Marks the backfilled periods, and returns the others as the coverage.
+    /// Marks each backfilled period as fetched from its peer, or from a default id if the peer's name is unknown.
+    /// Returns the coverage: the times at which any host was up, without the backfilled periods.
     fn mark_sources(&self, logs: &mut Logs, shift: u64) -> Presence {
         let mut coverage = Presence::default();
         for steps in logs.values().flat_map(|log| log.presence.ranges(0..log.presence.end(), Status::Up)) {
@@ -228,6 +229,9 @@ fn start_presence_at_join(log: &mut HostLog) {
     }
 }
 
+/// Whether one metric has a reading in `cell`. Its `column` holds two ring buffers: a sample for each step of the last
+/// ten minutes, and then a mean and a maximum for each cell. A recent cell is looked up in the first, and an older one
+/// in the second.
 fn has_sample(column: &[u8], cell: &Steps, latest_step: u64) -> bool {
     let Some((recent, cells)) = column.split_at_checked(RECENT_SAMPLE_COUNT) else { return false };
     if latest_step - cell.start < RECENT_SAMPLE_COUNT as u64 {
@@ -250,6 +254,7 @@ fn add_archived_presence(log: &mut HostLog, hours: &[u8], end_hour: u64) {
 
         let departure = log.stored_events.since(start).find(Event::is_departure).filter(|event| event.step < hour.end);
         let down_start = departure.map_or(start, |event| event.step.next_multiple_of(STEPS_PER_CELL));
+        // Move the outage earlier if it would extend beyond the observed part.
         let down_start = down_start.min(start + observed - down);
         log.presence.set(start..start + observed, Status::Up, None);
         log.presence.set(down_start..down_start + down, Status::Down, None);

@@ -65,14 +65,17 @@ pub struct Recorder {
     /// The Unix time of `started_at`, by the clock as it is now and as it was before it last jumped.
     start_wall_seconds: u64,
     start_wall_seconds_before_jump: Option<u64>,
-    /// Where the file that was current at the start is now.
+    /// The role under which the last daemon's file is kept: `Previous` if it was chosen at the start, and otherwise
+    /// `SetAside`. `None` if there was no current file.
     latest_role: Option<FileRole>,
+    /// Whether `history` continues a stored file, rather than having started empty.
     is_continued: bool,
     /// The copies that must be made before the current file is replaced.
     copies: Vec<(FileRole, Vec<u8>)>,
     next_snapshot_step: u64,
     /// The step up to which all hosts have been written. `None` if the file needs a snapshot.
     written_end: Option<u64>,
+    /// The earliest step at which events cause a record or, if `written_end` is `None`, the snapshot is written.
     next_event_write_step: u64,
 }
 
@@ -115,6 +118,7 @@ impl Recorder {
                 self.oom_kills.clone_from(&file.last_record().oom_kills);
                 self.file_age_seconds = Some(self.age_at_start(file.last_record().wall_seconds));
             }
+            // Only the chosen file and the current one are copied, and only if their role changes.
             if role != new_role && (role == FileRole::Current || Some(role) == chosen) {
                 self.copies.push((new_role, file.into_bytes()));
             }
@@ -154,6 +158,8 @@ impl Recorder {
         let empty = History::new(self.started_at, self.history.retention_hours, self.history.should_record_user_counts);
         let empty = History { steps_per_sample: self.history.steps_per_sample, ..empty };
         let age = Duration::from_secs(age.max(0).unsigned_abs());
+        // Only the last daemon's file shows that this host has been down since its end. After an older file, another
+        // daemon may have run.
         Ok(Some((role, file.restore(empty, self.started_at, age, Some(role) == latest_role)?)))
     }
 
@@ -241,6 +247,7 @@ impl Recorder {
             return self.snapshot(Some(Stop::Unclean));
         }
 
+        // A complete record is due if a cell has ended since `written_end`.
         let is_complete = (step + 1) / STEPS_PER_CELL > written_end / STEPS_PER_CELL;
         let has_events = self.history.oldest_unsaved_event.is_some() && step >= self.next_event_write_step;
         if !is_complete && !has_events {

@@ -169,7 +169,8 @@ fn read_if_regular_file<T: Default>(
     let is_per_process_path = PER_PROCESS_PATHS.iter().any(|dir| path.starts_with(dir));
     let result = if is_per_process_path { None } else { Some(read(allowed_file_types)) };
 
-    // Return the contents or the error, unless the path was not read or was rejected for not being a regular file.
+    // The first arm returns the contents, or any error except "not a regular file". The second skips the file: it has
+    // that error, or it was not read because a path such as `/dev/stdin` names another file in the daemon.
     match result {
         Some(result)
             if !result.as_ref().err().and_then(underlying_io_error).is_some_and(NotRegularFile::is_cause_of) =>

@@ -277,6 +277,8 @@ impl LocalHost {
             Some(SampleReason::BetweenReports) | None => {}
         }
 
+        // Changed metadata is broadcast together with the report. If another sample has just been requested, as after a
+        // change of id, the broadcast waits for that sample.
         let has_current_sample = self.last_sample.is_some() && self.pending_sample_reason.is_none();
         if has_current_sample && std::mem::take(&mut self.is_metadata_pending) {
             out.push(Effect::BroadcastLocalRecord(RecordKind::Card));
@@ -303,6 +305,7 @@ impl LocalHost {
         let body = last_sample.quick.clone();
         let not_offered = last_sample.not_offered || self.advertises_isolation;
 
+        // A host that has run out of versions can continue only under a new id.
         let Some(version) = self.version.next() else { return self.change_id(cx, out) };
         // A new incarnation or hash chain needs new metadata, anchored just before this report.
         if version.incarnation != self.version.incarnation || self.is_hash_chain_exhausted(version) {
@@ -351,6 +354,8 @@ impl LocalHost {
         };
         self.metadata_version = Version { incarnation, sequence };
 
+        // Keep the hash chain if it belongs to this incarnation and has a link for the next report. Otherwise start a
+        // new one, unless this host does not sign its records.
         let next = Version { sequence: self.version.sequence.saturating_add(1), incarnation };
         if self.hash_chain.as_ref().is_none_or(|(chain_incarnation, _)| *chain_incarnation != incarnation)
             || self.is_hash_chain_exhausted(next)
@@ -402,6 +407,7 @@ impl LocalHost {
                 }
             }
             Record::Card(metadata) => {
+                // Supersede metadata that is newer than ours, or that has our version but other contents.
                 let local_metadata = stored.and_then(|host| host.metadata.as_ref());
                 let is_conflicting = metadata.version == self.metadata_version
                     && local_metadata.is_some_and(|local_metadata| *local_metadata.record != **metadata);
@@ -412,6 +418,7 @@ impl LocalHost {
             Record::Report(report) => self.handle_own_version_from_peer(cx, report.version, out),
             Record::Unknown(unknown) => self.handle_own_version_from_peer(cx, unknown.version, out),
             Record::Departure(departure) => {
+                // Unlike a report, a departure must be superseded even if it has our current version.
                 if departure.version >= self.version {
                     self.supersede_version(cx, departure.version, out);
                 }
@@ -456,6 +463,8 @@ impl LocalHost {
         self.renew_and_broadcast_metadata(cx, out);
     }
 
+    /// Counts a forced increase. The third within the window indicates a duplicate id, which is logged once. The host
+    /// then also requests a new session, at most once per T, because a cloned machine would share the current one.
     fn record_incarnation_increase(&mut self, cx: &GossipContext, out: &mut Effects) {
         self.incarnation_increase_times.push_back(cx.now);
         if self.incarnation_increase_times.len() < DUPLICATE_ID_THRESHOLD {

@@ -116,6 +116,7 @@ impl WebApp {
         // A host without an address is known only from the history, and has no fields.
         let matching_hosts =
             find_hosts_by_name(&snapshot.table.hosts, name).into_iter().filter(|host| !host.address.is_unspecified());
+        // Several hosts can have the same name. Show the one with the newest report.
         let mut host = matching_hosts.min_by_key(|host| host.age_hundredths).cloned();
         let lists_jobs = host.as_ref().is_some_and(SchedulingPolicy::can_list_jobs);
 
@@ -151,6 +152,7 @@ impl WebApp {
         let unknown_parameter = query.0.iter().find(|(key, _)| !API_PARAMETERS.contains(&key.as_str()));
         let include_all_hosts = query.get("all").is_some_and(|all| all != "0" && parse_boolean(all) != Some(false));
 
+        // A host's history is matched first, so it ignores unknown parameters. All other paths here reject them.
         Ok(match (path, unknown_parameter) {
             (["api", "v1", "hosts", name, "history"], _) => match self.host_history(name, table, LAST_DAY) {
                 Some(history) => self.history_reply(&history, Some(&history.hosts[0].name))?,

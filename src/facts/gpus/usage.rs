@@ -55,6 +55,7 @@ impl<'a> Usage<'a> {
     /// Fills in a GPU whose slot and total memory are set.
     pub fn read_into_gpu(self, gpu: &mut Gpu) {
         let Some([flags, memory, utilization]) = unpack_entry(self.entries, gpu.slot) else { return };
+        // `memory` is the part in use, in 254ths. The subtraction fails only for 255, which means unknown.
         let free_memory_units = TOTAL_MEMORY_UNITS.checked_sub(memory.into());
         gpu.memory_free_bytes = gpu
             .memory_total_bytes

@@ -26,6 +26,7 @@ use crate::launch::reserve::attempts::Connection;
 use crate::model::HostView;
 
 enum Event {
+    /// A rank is ready to start. It reports the port (only rank 0), and the supervisor that will keep the job, if any.
     Ready(Option<u16>, Option<HostProcess>),
     Finished(usize, JobOutcome),
     Signal(Signal),
@@ -110,6 +111,7 @@ fn supervise_ranks(
             Event::Ready(offered_port, owner) => {
                 unready_rank_count -= 1;
                 port = port.or(offered_port);
+                // When the last rank is ready, the observer decides whether all start or all are stopped.
                 if let Some(port) = port
                     && unready_rank_count == 0
                     && !is_stopping

@@ -50,6 +50,8 @@ pub(crate) fn describe(store: &JobStore, job: &JobSummary) -> Vec<(&'static str,
     rows
 }
 
+/// When a waiting job is tried next. If the runner has delayed it with a group of similar jobs, the only line is the
+/// time of that group's next check. Otherwise there is one line for each host that the job skips at present.
 fn next_attempts(store: &JobStore, record: &JobRecord) -> Vec<String> {
     let queue = Queue::of_host(store, &record.origin);
     if let Some(group) = queue.delays().into_iter().find(|group| group.jobs.contains(&record.id)) {
@@ -57,9 +59,11 @@ fn next_attempts(store: &JobStore, record: &JobRecord) -> Vec<String> {
     }
 
     let describe = |SkippedHost { name, until, .. }| {
+        // No time means that the job has excluded this host indefinitely.
         let Some(until) = until else { return format!("on {name} when refused logins are repeated") };
         let avoidance = AvoidedHosts::of_store(store).find_by_name(&name).unwrap_or_default();
-        // A rerun is sent to a host that is confirmed to fail jobs only as a last resort.
+        // A host that fails the user's jobs pauses them. If it has confirmed that the fault is its own, and no job has
+        // started there since, a rerun goes there only as a last resort.
         if avoidance.blame == Blame::Confirmed && !avoidance.is_used && record.rerun_of().is_some() {
             return format!("on {name} only if no similar job starts and works elsewhere");
         }

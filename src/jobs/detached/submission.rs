@@ -104,7 +104,8 @@ impl Submission {
             kerberos_ticket: KerberosTicket::current(),
             daemon: match &plan.daemon {
                 DaemonSelector::OfPort(port) => SavedDaemonSelector::Port(port.to_string()),
-                // The runner has another directory.
+                // Make the path absolute, because the runner has another working directory. The socket of another
+                // user's shared network has an abstract name rather than a path, so the next arm keeps it as it is.
                 DaemonSelector::At(DaemonLocation::Socket(socket)) if plan.daemon.shared_network_owner().is_none() => {
                     SavedDaemonSelector::Address(
                         path::absolute(socket).as_ref().unwrap_or(socket).display().to_string(),
@@ -133,6 +134,7 @@ impl Submission {
     /// Uses `agent` if the submitter's own is gone, as after a reboot.
     pub(super) fn replace_unreachable_ssh_agent(&mut self, agent: OsString) {
         if !self.environment.iter().any(|(name, path)| name == AGENT_VAR && SshAgentState::is_listening(path)) {
+            // Any old entry stays, but the last one wins when a command's environment is built.
             self.environment.push((AGENT_VAR.into(), agent));
         }
     }
@@ -177,7 +179,8 @@ impl Submission {
         if port == Port::CLIENT || !nfs::exists(&deployment::deployment_dir(&environment)?) {
             return None;
         }
-        // After a reboot, only the machine that ran `net up` knows the network's port.
+        // The job's port counts as the network's unless the network is known to use another. After a reboot, only the
+        // machine that ran `net up` knows the network's port.
         deployment::client_port(&environment).is_none_or(|current| current == port).then_some(port)
     }
 
@@ -190,7 +193,8 @@ impl Submission {
         self.request.hosts > 1
     }
 
-    /// A number that is equal for jobs that the same trouble keeps from starting, as most jobs of a sweep are.
+    /// A hash of what decides whether the job can start, such as its directory, program and ssh options. Jobs with the
+    /// same hash are expected to fail to start for the same reasons. Most jobs of a sweep share one.
     pub(super) fn group(&self) -> u64 {
         let is_relevant = |name: &OsString| matches_variable_list(LAUNCH_VARS, name);
         let variables: BTreeSet<_> = self.environment.iter().filter(|(name, _)| is_relevant(name)).collect();

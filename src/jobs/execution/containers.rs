@@ -41,6 +41,8 @@ pub(super) fn select_gpus(command: &mut Command, variables: &[(&str, String)], w
     }
 
     let Some(warning) = check_command_line(&command_line, selector, gpus) else { return };
+    // Only a job with reserved GPUs has `PEERMON_GPUS`. For other jobs the selector just hides the reserved ones, so
+    // they are warned only if the container asks for GPUs.
     if value_of("PEERMON_GPUS").is_some() {
         warn(&warning);
         command.env(WARNED_VAR, "1");
@@ -70,6 +72,8 @@ fn is_one_apptainer_command(arguments: &[String]) -> bool {
         return false;
     }
 
+    // Split the argument into words, and find the program again: `apptainer` in `sh -c 'apptainer run x.sif'`. It does
+    // not count if `env` sets a selector before it.
     let words: Vec<String> = arguments[..=position].join(" ").split_whitespace().map(str::to_owned).collect();
     let Some(position) = script_position::find(&words) else { return false };
     let mut assignments = words[..position].iter().filter_map(|word| word.split_once('='));
@@ -136,6 +140,8 @@ fn parse_container_start<'a>(words: &[&'a str]) -> Option<(&'a str, &'a str)> {
         words.first()?.rsplit(['/', ';', '(']).next().filter(|name| is_engine(name) && *name != "docker-compose")?;
     let subcommands: &[&str] = if engine == "enroot" { &["start"] } else { &["run", "exec"] };
 
+    // Before the subcommand, only options, their values and `container` may appear, as in
+    // `docker -H lab3 container run`. Any other word is a different subcommand.
     for pair in words.windows(2) {
         if subcommands.contains(&pair[1]) {
             return Some((engine, pair[1]));
@@ -232,6 +238,7 @@ fn option_value(word: &str) -> &str {
     ["--env=", "--gpus=", "-e"].iter().find_map(|option| word.strip_prefix(option)).unwrap_or(word)
 }
 
+/// Whether all devices in `list` are among `gpus`. The devices end at the next key, as in `0,1,capabilities=compute`.
 fn is_reserved(list: &str, gpus: &str) -> bool {
     let mut devices = list.split(',').take_while(|item| !item.contains('='));
     // A list with a shell variable passes, because the running job is checked again after the shell has expanded it.

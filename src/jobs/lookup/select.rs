@@ -137,6 +137,7 @@ pub(crate) fn select(
 ) -> Result<Selection, Failure> {
     let mut snapshot = take_snapshot(session, words)?;
     let candidates = candidates(&session.store, &snapshot);
+    // The filter for failed jobs always means the latest batch. Earlier failures get a warning below.
     let scope = if filter.failed { Scope::LatestBatch } else { scope };
 
     let mut ids = Vec::new();
@@ -173,6 +174,7 @@ pub(crate) fn select(
     let mut selected_ids = BTreeSet::new();
     ids.retain(|id| selected_ids.insert(*id));
     if filter.failed {
+        // A failure that has been rerun is left out. The scope has done that for names, but does not apply to ids.
         ids.retain(|id| !explicit_ids.contains(id) || session.store.read_rerun(*id).is_none());
     }
 
@@ -305,6 +307,7 @@ fn find_jobs(word: &str, candidates: &[JobCandidate], scope: Scope) -> Result<Ma
         }
     }
 
+    // No name has matched, so try the word as the start of an id. For `Scope::Unfinished`, unfinished jobs win.
     let lowercase_word = word.to_lowercase();
     let has_prefix = |id: JobId| word.len() >= PREFIX_CHARS_MIN && id.to_string().starts_with(&lowercase_word);
     let mut matches: Vec<_> = candidates.iter().filter(|job| has_prefix(job.id)).collect();
@@ -397,7 +400,8 @@ fn describe_error(session: &JobSession, snapshot: &JobSnapshot, word: &str, erro
     Failure::new(Exit::Failed, format_args!("none of your jobs matches '{quoted}'"), hint)
 }
 
-/// The closest id or name, if it differs in at most a quarter of its characters or contains the word.
+/// The closest id or name to suggest. It must differ from `job_arg` in about a quarter of its characters at most, or
+/// start with `job_arg`, or be longer than three characters and occur in `job_arg`.
 fn closest_id_or_name(job_arg: &str, candidates: &[JobCandidate]) -> Option<String> {
     let known =
         candidates.iter().flat_map(|job| [job.id.to_string(), job.name.to_owned()]).filter(|known| !known.is_empty());

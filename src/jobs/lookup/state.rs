@@ -43,8 +43,10 @@ pub(super) fn resume_hint(origin: &str) -> String {
     format!("run 'peermon jobs' on {origin} to resume it")
 }
 
-/// The state of a job that has started and is not listed, if its host cannot be asked. `lost` is a presumption here, and
-/// is not recorded.
+/// The state of a job that has started and that no daemon lists, after asking its host has failed with `error`.
+///
+/// The job is presumed `lost` if the host has sent a list without it, or if the host is unreachable and has been down
+/// or missing from the table for five minutes. Otherwise it counts as running. The presumption is not recorded.
 pub(super) fn infer_unconfirmed_job_state(host: &str, status: HostStatus, error: &RemoteError) -> StateWithNote {
     match status {
         HostStatus::JobsReported => {

@@ -49,6 +49,7 @@ impl JobStore {
         let rename = |error| renameat_with(CWD, &job, CWD, &start, RenameFlags::NOREPLACE).map_err(|_| error);
         match fs::hard_link(&job, &start).or_else(rename) {
             Ok(()) => Ok(true),
+            // A `start.json` exists already. If it holds the job's record, the job has been cancelled in this way.
             Err(_) if nfs::exists(&start) => Ok(self.read_cancelled_in_place(id).is_some()),
             Err(error) => Err(error),
         }

@@ -15,10 +15,15 @@ use crate::scheduler::placement::RankedHost;
 /// The slot mask of the reserved GPUs on each host.
 pub(crate) type GrantedGpus = BTreeMap<NodeId, u32>;
 
-/// Waits until at least `host_count` hosts have agreed and `count_missing_cpus` returns zero, and limits `query` to them.
-/// The returned table predates the grants, so it does not show them as taken.
+/// Waits until enough hosts have granted the request, and limits `query` to them. The returned table predates the
+/// grants, so it does not show them as taken.
 ///
-/// `choose_hosts` may change the ranking of each round, and returns how many of its first hosts it wants.
+/// Each *round* ranks the hosts again and asks them for grants. The granting hosts are enough if they lack no CPUs, and
+/// their number reaches `host_count`, `--min` and the result of `choose_hosts`.
+///
+/// `choose_hosts` may change the round's ranking, and returns how many of its first hosts it wants.
+/// `count_missing_cpus` returns how many of the requested CPUs the given hosts lack. For no hosts, that is the
+/// requested total, or zero if the command asks for none.
 pub(crate) fn wait_for_hosts(
     query: &mut HostQuery,
     gpus: Option<&GpuRequest>,
@@ -31,7 +36,10 @@ pub(crate) fn wait_for_hosts(
     let mut requester = ReservationRequester::new(gpus, to_wait_limit(Some(limit)), ReservationPurpose::Listing);
     let min_hosts = query.min.map_or(1, |min| min.0 as usize).max(host_count);
     requester.job.hosts = u16::try_from(min_hosts).unwrap_or(u16::MAX);
+    // `false`: a listing reserves no CPUs or memory.
     requester.waiter = requester.waiter.clone().with_job(requester.job.hosts, false);
+    // A request for a total of CPUs may be met by other hosts than the requests before it, so it does not wait behind
+    // them in the local daemon's queue.
     if count_missing_cpus(&[]) > 0 {
         requester.use_separate_queue();
     }
@@ -45,6 +53,7 @@ pub(crate) fn wait_for_hosts(
             let has_enough_hosts =
                 |hosts: &[RankedHost<'_>]| hosts.len() >= min_hosts && count_missing_cpus(hosts) == 0;
 
+            // Ask for no grants if even all eligible hosts together would be too few, or would lack CPUs.
             query.require_requested_host_count(&round.ranking, round.table, host_count)?;
             if let shortfall @ 1.. = count_missing_cpus(&round.ranking.eligible) {
                 let requested = count_missing_cpus(&[]);
@@ -56,6 +65,7 @@ pub(crate) fn wait_for_hosts(
         },
     )?;
 
+    // These hosts have granted the GPUs, so a table that shows the GPUs as busy must not exclude them.
     *query = query.clone().including_busy_gpus();
     query.limit_to_hosts(grants.iter().map(|(host, _)| *host).collect());
     let masks = grants.into_iter().map(|(host, grant)| (host, grant.gpu_mask));

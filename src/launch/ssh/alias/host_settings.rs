@@ -124,6 +124,8 @@ impl HostSettings {
             let defaults = ssh.config_for(UNCONFIGURED_NAME, &lines);
             keywords.retain(|keyword| defaults.values(keyword).eq(config.values(keyword)));
             keywords.retain(|keyword| !alias_keywords.iter().any(|own| own.as_str() == *keyword));
+            // The proxy keywords work as a group. Copy none if the alias has any proxy setting of its own, or if the
+            // host is reached through the alias.
             let sets_proxy = alias_keywords.iter().any(|own| own.starts_with("proxy"));
             if sets_proxy || proxy(&config) != proxy(&defaults) || is_reached_through(ssh.alias, &by_name) {
                 keywords.retain(|keyword| !keyword.starts_with("proxy"));
@@ -137,8 +139,8 @@ impl HostSettings {
             addresses.extend(address_in_family(host, config.family));
         }
 
-        // Use the address if the name is unverified or refused, or if the alias has its own jump host, which may not
-        // know the name.
+        // Use the address if the name is unverified or refused. Also use it if only the alias has a jump host, which
+        // may not know the name. That case needs a `HostKeyAlias`, or ssh would look for the key under the address.
         let has_own_proxy = proxy(&config).is_some() && proxy(&by_name).is_none();
         let needs_address = !is_verified || is_name_refused || (has_own_proxy && config.host_key_alias.is_some());
         if needs_address && let Some(address) = addresses.first() {
@@ -158,7 +160,8 @@ fn verify_name(host: &HostView, by_name: &EffectiveConfig) -> Option<(String, Ve
         return Some((hostname.to_owned(), addresses));
     }
 
-    // Debian resolves a host's own name to 127.0.1.1.
+    // Otherwise the name must resolve to an address that the host advertises. For this machine, a loopback address is
+    // enough, because Debian resolves a host's own name to 127.0.1.1.
     let is_own_name =
         addresses.iter().any(IpAddr::is_loopback) && !host.address.is_loopback() && is_local(host.address);
     addresses.retain(|address| host.addresses.contains(address));

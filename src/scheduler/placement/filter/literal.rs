@@ -64,6 +64,7 @@ fn parse_operand(name: &Identifier, comparison: Comparison, text: &str) -> Resul
             Identifier::FreeSpace(_) => bytes(),
             _ if is_pattern => text.parse().map(Operand::Pattern),
             _ if comparison.is_ordering() => {
+                // The number is only checked here. It stays text, because its unit depends on each host's value.
                 number(super::values::parse_number_with_any_unit(text)).map(|_| Operand::Text)
             }
             _ => Ok(Operand::Text),
@@ -75,6 +76,8 @@ fn parse_operand(name: &Identifier, comparison: Comparison, text: &str) -> Resul
         Unit::Age | Unit::Seconds => {
             duration::parse(text).map(|duration_value| Operand::Number(duration_value.as_secs_f64()))
         }
+        // The field `free` is compared as a number of directories. `free > 10G` probably means memory or one
+        // directory's space, so the error names both.
         Unit::NamedByteCounts if parse::number(text).is_none() => Err(ValueError::from_error(
             &"free counts the directories of sense.paths; the column FREE is the field mem, and a directory is free.NAME",
         )),

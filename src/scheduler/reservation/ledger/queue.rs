@@ -101,6 +101,10 @@ impl Queue {
         Some(self.entries.len() - 1)
     }
 
+    /// Deactivates the entries of silent waiters after 10 s, and removes them after 15 minutes.
+    ///
+    /// A request that asks for setting aside stays active for two minutes, so that a brief outage does not release what
+    /// it has collected. This does not apply to older clients, whose claims name no user.
     pub fn expire(&mut self, now: Timestamp) {
         self.entries.retain_mut(|entry| {
             let time_since_last_claim = now.since(entry.last_heard);

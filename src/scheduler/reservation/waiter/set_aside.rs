@@ -76,7 +76,8 @@ impl SetAsideHostSelector {
         }
     }
 
-    /// Records that `host` has granted the request. Returns false if it does not answer with details.
+    /// Gives `host` a shortfall of zero, because it has granted the request. Returns false, and records nothing, if the
+    /// host has never answered with details.
     pub fn record_grant(&mut self, host: NodeId) -> bool {
         let Some(candidate) = self.hosts.get_mut(&host) else { return false };
         candidate.details.shortfall = Some(0);
@@ -91,13 +92,15 @@ impl SetAsideHostSelector {
     }
 
     /// Chooses `count` of the `asked_count` hosts. Ready hosts come first, then those that are already chosen, then
-    /// those with the fewest expiries, and then those with the lowest shortfall.
+    /// those with the fewest expiries, and then those with the lowest shortfall. A chosen host is thus kept even if
+    /// another comes closer to being ready, because a change would give up what it has set aside.
     pub fn choose(&mut self, now: Timestamp, count: usize, asked_count: usize) {
         // Asked hosts that never sent details are taken for older daemons, which may still grant the request.
         let legacy_host_count = asked_count.saturating_sub(self.hosts.len());
         let mut candidates = Vec::new();
         for (host, candidate) in &mut self.hosts {
             let was_chosen = std::mem::take(&mut candidate.is_chosen);
+            // A host must have answered in this round, except that a chosen one may be silent for two minutes.
             let has_recent_answer = candidate.has_answered_this_round
                 || was_chosen && now.since(candidate.last_answer_at) <= SET_ASIDE_INACTIVITY_TIMEOUT;
             if has_recent_answer && let Some(shortfall) = candidate.details.shortfall {
