@@ -57,6 +57,8 @@ pub(crate) fn start_private() -> String {
         return START.to_owned();
     }
 
+    // If the private daemon is the default here, a start without `--user` creates its key. Otherwise `--user` is
+    // needed, and the key must be created first.
     match system_install::default_scope(&environment) {
         DaemonScope::User => "peermon daemon --detach".to_owned(),
         DaemonScope::System => format!("peermon keygen {} && {START}", shell::quote_path(&paths.key)),
@@ -79,10 +81,11 @@ pub(crate) fn start_worker(collector_port: u16) -> Option<String> {
         DaemonScope::System => shell::peermon_as_root(&arguments),
         DaemonScope::User => format!("peermon {arguments}"),
     };
+    // The new daemon joins through the collector, whose address goes into the seed file that `-f` names.
     Some(format!("echo 127.0.0.1:{collector_port} >>seeds && {start}"))
 }
 
-/// The lowest gossip port from `first` on that is unused, as is the one after it.
+/// The lowest port from `first` on that is unused, as is the one after it, because gossip uses both.
 pub(crate) fn free_gossip_port(first: u16) -> u16 {
     let used_ports: Vec<u16> = udp::list_sockets().iter().map(|socket| socket.port).collect();
     (first..u16::MAX).find(|port| !used_ports.contains(port) && !used_ports.contains(&(port + 1))).unwrap_or(first)

@@ -80,6 +80,7 @@ impl GpuLocks {
     pub fn set_gpu_ids(&mut self, ids: Vec<GpuId>) {
         if self.ids != ids {
             self.ids = ids;
+            // Make a probe due at the next update.
             self.probed_at = Timestamp::default();
         }
     }
@@ -176,7 +177,8 @@ impl GpuLocks {
             }
 
             // If this is the lock that was seen last time, keep its user and start time. An unknown user counts as the
-            // same one, because a lock with a full backlog of probes does not reveal its user.
+            // same one: a lock is a listening socket, which stops revealing its owner when probes have filled its
+            // queue.
             let previous = self
                 .other_network_locks
                 .get(&id.slot)

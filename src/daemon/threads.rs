@@ -131,7 +131,8 @@ impl Threads {
             DaemonScope::System => SystemdSlice::Host,
             DaemonScope::User => SystemdSlice::User,
         };
-        // Only a private daemon starts its own helpers. The system daemon's helpers are services.
+        // Helpers are the `peermon sense` processes, which read GPUs and run scripts. Only a private daemon, which runs
+        // under a user's account, starts its own. The system daemon's helpers are services.
         let paths = source.paths().ok();
         let helper_socket = match settings.scope {
             DaemonScope::System => None,
@@ -150,6 +151,7 @@ impl Threads {
         let (resolver, resolver_requests) = channel::unbounded();
         let (request_sender, snapshot_requests) = channel::bounded(REQUEST_QUEUE_CAPACITY);
         let (snapshot_replies, reply_receiver) = channel::bounded(REQUEST_QUEUE_CAPACITY);
+        // The client thread keeps setting this flag. The core notifies systemd's watchdog only if it is set.
         let client_heartbeat = Arc::new(AtomicBool::new(true));
         let reload_requested = Arc::new(AtomicBool::new(false));
         let (reservations, reservation_handle) =
@@ -222,7 +224,7 @@ impl Threads {
         }
 
         // Wait for the resolver's first message before serving clients, which would otherwise be told that there are no
-        // seeds. The resolver sends it before any lookup.
+        // seeds. The resolver sends it before any lookup. `ready` leaves the message in the channel for the core.
         let _ = resolver.send(seeds::ResolverRequest::SetSeeds(seed_hosts));
         let mut first_seeds = channel::Select::new();
         first_seeds.recv(&core.commands);
@@ -322,7 +324,8 @@ fn start_helpers(
     Ok(())
 }
 
-/// The path of the drain file. The history and the sshd marker use the same path with other extensions.
+/// The path of the drain file, which records that this host accepts no new work. The history and the sshd marker use
+/// the same path with other extensions.
 fn drain_file_path(source: &DaemonConfigSources, settings: &DaemonSettings) -> PathBuf {
     let dir = state_dir(settings.scope, &source.environment, privileges::current_uid());
     let name = format!("{}.drained", settings.client_port);

@@ -20,7 +20,8 @@ const DAY_STEPS: u64 = DAY_HOURS as u64 * STEPS_PER_HOUR;
 const ALWAYS_ON_DOWN_STEPS_MAX: u64 = 4 * STEPS_PER_HOUR;
 
 impl History {
-    /// The hosts that have neither been heard since the last absence, nor are known to be dead or shut down.
+    /// The peers that have not been heard since this daemon's last absence, and are not known to be dead or shut down.
+    /// A `ring` holds a host's recent samples and state. `is_tracked` is set once the host is heard or found dead.
     fn unheard_hosts(&self) -> Vec<NodeId> {
         let unheard = self.hosts.iter().filter(|(id, ring)| {
             let is_gone = matches!(ring.state, RecordedHostState::Left | RecordedHostState::Dead);
@@ -42,11 +43,12 @@ impl History {
 
     /// Records the hosts that should have returned as dead.
     pub(super) fn record_overdue_hosts(&mut self) {
+        // Count the steps since this daemon finished starting and began to trust its table. Decide nothing before that.
         let Some(waited) = self.step.checked_sub(self.startup_end_step.max(self.contact.trusted_from_step)) else {
             return;
         };
-        // A peer may have heard the host announce its shutdown. If any peer is up, wait until all have been asked for
-        // their history, but no longer than a reboot takes.
+        // A peer may have heard the host announce its shutdown. If any peer has been heard, which sets
+        // `table_complete_step`, wait until all have been asked for their history, but no longer than a reboot takes.
         if self.table_complete_step.is_some() && !self.backfill.has_asked_all_peers && waited < BOOT_STEPS {
             return;
         }
@@ -77,6 +79,7 @@ impl History {
             return Some(0);
         }
 
+        // `end` is where the host's last recorded period ends. Its `source` is the peer that supplied it, if any.
         let last_run = log.presence.at(ring.last_step);
         let end = last_run.steps.end;
         let witness = match last_run.source {
@@ -98,6 +101,7 @@ impl History {
 /// Whether a host that `witness` saw until `end` has failed, as opposed to shutting down unheard. A failure is assumed
 /// if the witness kept running, was isolated at the time, or crashed then too, as in a power cut.
 fn saw_failure(witness: &HostLog, end: u64) -> bool {
+    // The witness kept running if it was up for both of the next two steps.
     if witness.presence.count(end..end + 2, Status::Up) == 2 {
         return true;
     }
@@ -110,6 +114,7 @@ fn saw_failure(witness: &HostLog, end: u64) -> bool {
         return true;
     }
 
+    // It crashed too if it has an unclean stop between shortly before `end` and five minutes after it.
     let later = witness.stored_events.since(end.saturating_sub(STARTUP_STEPS));
     later.take_while(|event| event.step <= end + STEPS_PER_CELL).any(|event| event.reason == UNCLEAN_STOP)
 }

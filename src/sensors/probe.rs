@@ -108,8 +108,8 @@ impl MetricProbe {
     /// How often the metric should be read; zero means for every sample.
     #[must_use]
     pub fn period(&self) -> Duration {
-        // A regular file (in a mock `/proc`) can change at any time, and an unreadable file should recover at once, so
-        // `period` applies to neither.
+        // Use `period` only for a file of the kernel or of FUSE, and otherwise return zero. A regular file (in a mock
+        // `/proc`) can change at any time, and an unreadable file should recover at once.
         let period_if_kernel_file = |file: &CachedFile, period| match file.backing_kind() {
             Some(FileBackingKind::Kernel | FileBackingKind::Fuse) => period,
             Some(FileBackingKind::Regular) | None => Duration::ZERO,
@@ -117,10 +117,12 @@ impl MetricProbe {
 
         match &self.reader {
             MetricReader::Load(_) | MetricReader::ContainerLoad(_) | MetricReader::Memory(_) => Duration::ZERO,
+            // Under a memory limit, the available memory depends on the cgroup's current usage.
             MetricReader::Limits(cgroups) if cgroups.has_memory_limit() => Duration::ZERO,
             MetricReader::Limits(_) => MEDIUM_SAMPLE_PERIOD,
             MetricReader::Cores(cpus) => period_if_kernel_file(&cpus.cpuinfo, MEDIUM_SAMPLE_PERIOD),
             MetricReader::Uptime(file) => period_if_kernel_file(file, LONG_SAMPLE_PERIOD),
+            // A rate needs two reads. Until it has had them, `Activity` gets the short period below.
             MetricReader::Activity(files) if files.has_rates() => {
                 period_if_kernel_file(files.cpu_file(), RATE_SAMPLE_PERIOD).max(SHORT_SAMPLE_PERIOD)
             }
@@ -151,7 +153,8 @@ impl MetricProbe {
             || matches!(&self.reader, MetricReader::Memory(files) if files.is_nonblocking())
     }
 
-    /// Reads the metric.
+    /// Reads the metric. If the mounts have changed, the reader is replaced first, because its open files and its
+    /// container may be outdated.
     pub fn read(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) -> MetricValue {
         if !self.is_valid_for_mounts(cx.mounts) {
             self.reader = MetricReader::new(&self.metric, machine, cx.mounts.container.as_deref());
@@ -162,6 +165,7 @@ impl MetricProbe {
             MetricReader::Mounts(watch) => MetricValue::Mounts(watch.read(machine, cx)),
             MetricReader::Load(file) => {
                 let text = file.read_text(cx).unwrap_or_default();
+                // Count in hundredths of a task, like the load average.
                 let runnable = run_queue::parse_runnable_task_count(&text).map(|tasks| tasks.saturating_mul(100));
                 MetricValue::Load { average: procfs::parse_load1(&text), runnable }
             }

@@ -25,8 +25,9 @@ pub(super) const NON_MEMBER_SESSIONS_MAX: usize = 1_024;
 /// this the host starts a new session, which invalidates all earlier datagrams.
 pub(super) const EVICTED_SESSIONS_MAX: usize = 65_536;
 
-/// How long a member's previous session stays valid: 2 T at the default interval. Datagrams in flight need only
-/// milliseconds, but the victim of forged metadata needs time to respond.
+/// How long a member's previous session stays valid: two default report intervals. Datagrams in flight need only
+/// milliseconds. But if forged metadata has replaced the session, the real host still uses it, and needs time to
+/// correct the record.
 const PREVIOUS_SESSION_GRACE: Duration = Duration::from_secs(40);
 
 /// Maximum members considered for one session. A cloned machine makes two.
@@ -186,8 +187,9 @@ impl SenderTable {
 
     /// Records an authenticated `counter` of `session` that is repeated or too old.
     ///
-    /// Returns the highest counter seen, for the owner to compare with its own. Returns `None` if the network may
-    /// have duplicated the datagram, or if the owner was just notified.
+    /// Returns the highest counter seen, which is sent as a *notice* to the session's owner. An owner that has not
+    /// reached that counter learns that another host is using its session. Returns `None` if the network may have
+    /// duplicated the datagram, or if the owner was just notified.
     pub fn record_rejected_counter(&mut self, now: Timestamp, session: SessionId, counter: u32) -> Option<u32> {
         let window = self.member_replay_windows.get(&session).or_else(|| self.non_member_replay_windows.get(session));
         let highest_counter = window

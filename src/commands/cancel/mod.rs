@@ -173,11 +173,13 @@ impl Canceller<'_> {
         let has_waiting_commands = self.cancel_waiting_commands(&snapshot);
         snapshot.retain_jobs(&self.pending_job_ids);
 
+        // The queued jobs are blocked, so the running ones can be stopped before the records are written.
         if is_announced {
             self.cancel_pending_jobs(&snapshot, has_waiting_commands);
         }
 
         let has_any_started = self.cancel_queued_jobs(cancellation);
+        // This covers the running jobs if nothing was announced, and any queued job that has started meanwhile.
         self.cancel_pending_jobs(&snapshot, has_waiting_commands || has_any_started);
     }
 
@@ -224,7 +226,8 @@ impl Canceller<'_> {
         has_any_started
     }
 
-    /// Cancels the waiting jobs that have no record, and returns whether there was one.
+    /// Cancels the waiting jobs that have no record, such as a foreground `peermon run`. Returns whether any host was
+    /// asked.
     fn cancel_waiting_commands(&mut self, snapshot: &JobSnapshot) -> bool {
         let recorded_ids: BTreeSet<JobId> = snapshot.stored.iter().map(|job| job.record.id).collect();
         let mut requests = JobsByHost::new();
@@ -237,7 +240,8 @@ impl Canceller<'_> {
 
         let mut replies = self.session.perform_job_action(Action::Cancel, requests, snapshot, true);
         let has_replies = !replies.is_empty();
-        // An older host answers `Gone` both for a job that it has stopped and for one that has started elsewhere.
+        // Leave a job pending after `Running` or `Gone`, so that it is looked up again. An older host answers `Gone`
+        // both for a job that it has stopped and for one that has started elsewhere.
         replies.retain(|reply| !matches!(reply.outcome, Ok(Outcome::Running | Outcome::Gone)));
         self.report_outcomes(replies, &BTreeSet::new());
         has_replies

@@ -16,10 +16,12 @@ const USER_BOB: u64 = 1;
 const USER_CAROL: u64 = 2;
 const USER_DAN: u64 = 3;
 
-/// No host has more free GPUs than this until the user asks for more. Every simulated waiting job needs more.
+/// The simulated load leaves at most this many GPUs free on a host, except on the spare host below. Every simulated
+/// waiting job needs more, so it keeps waiting.
 pub(super) const FREE_GPUS_MAX: u32 = 3;
 
-/// The only host that frees more GPUs for the user. Its six are too few for any simulated waiting job.
+/// The only host whose simulated load releases its GPUs when a request waits for them, so that the real user's job can
+/// start. Its six unreserved GPUs are too few for any simulated waiting job.
 pub(super) const SPARE_GPU_HOST_INDEX: usize = 11;
 
 const MINUTE: u32 = 60;
@@ -116,6 +118,7 @@ pub(super) fn hold_running_jobs(client: &mut Client, host: usize, host_count: us
             request: encode_request_id(number),
             acceptable_gpus: gpu_mask(gpus),
             count: resources.gpus,
+            // A zero mask would mean that the job has not started, so a job without GPUs sends `JOB_SLOT`.
             active_gpu_mask: if gpus.is_empty() { Claim::JOB_SLOT } else { gpu_mask(gpus) },
             age_seconds,
         };
@@ -158,6 +161,7 @@ impl DemoJob {
         let user_count = USERS.len() as u64;
         let random_id = JobId::from_random(SeededRng::new(number.into()).next_u64()).as_u64();
         JobRequest {
+            // Adjust the id so that its remainder selects the job's user in `USERS`.
             id: JobId::from_random(random_id - random_id % user_count + self.user_index),
             label: self.label.clone(),
             resources: Resources { gpus: gpus.len() as u8, cpus: self.cpus, memory_mib: self.memory_gib << 10 },
@@ -165,6 +169,7 @@ impl DemoJob {
             hosts: self.gpus_by_host.iter().filter(|(host, _)| *host < host_count).count() as u16,
             time_limit_seconds: self.time_limit_seconds,
             age_seconds: self.age_seconds,
+            // Jobs of one user and shape queue behind each other. Here the first host stands for the shape.
             shape: *host as u64,
         }
     }

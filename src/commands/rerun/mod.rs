@@ -32,6 +32,7 @@ pub fn run(args: &RerunArgs, console: &Console) -> Result<Exit, Failure> {
     let session = JobSession::open(&args.client, console)?;
     session.resume_stalled_jobs();
 
+    // The id of a job that has been retried stands for its latest attempt.
     let words = with_latest_attempts(&session.store, &args.jobs);
     let mut selection = select(&session, &words, &args.filter, Scope::LatestBatch)?
         .require_all()
@@ -63,7 +64,8 @@ pub fn run(args: &RerunArgs, console: &Console) -> Result<Exit, Failure> {
     Ok(exit)
 }
 
-/// In `rerun JOB -- WORD...`, words that name no job were probably meant as a new command.
+/// Replaces the hint of a failed selection if the command line was `rerun JOB -- WORD...`, with arguments on both sides
+/// of `--`. The words were read as jobs, but were probably meant as a new command.
 fn add_command_hint(failure: Failure, args: &RerunArgs) -> Failure {
     let trailing_count = env::args_os().skip_while(|word| word != "--").skip(1).count();
     if trailing_count == 0 || trailing_count == args.jobs.len() {
@@ -131,6 +133,7 @@ fn check_state(session: &JobSession, snapshot: &JobSnapshot, job: &Job, is_force
     // The loss is unconfirmed if no end is recorded, or if `cancel --force` recorded it, which leaves a cancel request.
     let is_unconfirmed = job.end().is_none() || session.store.cancel_request(id).is_some();
     let is_unavailable = |name: &str| snapshot.host(name).is_none_or(|host| !host.state.is_available());
+    // A job on several hosts may still have a process (a *rank*) on one that is unavailable.
     let has_unavailable_rank =
         job.summary.hosts.len() > 1 && job.summary.hosts.iter().any(|name| is_unavailable(name.as_str()));
     let may_be_running =
@@ -171,6 +174,8 @@ fn resubmit(session: &JobSession, record: &JobRecord, overrides: &Overrides) -> 
         return Err(Failure::new(Exit::Failed, message, hint));
     };
 
+    // The saved arguments of `peermon run` end with the job's own command. Detach that part while the overrides are
+    // applied, so that they change only the options of `run`.
     let command = submission.arguments.split_off(submission.arguments.len().saturating_sub(record.command.len()));
     overrides.apply(&mut submission.arguments);
     submission.arguments.extend(command);

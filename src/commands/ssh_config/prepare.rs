@@ -146,6 +146,7 @@ fn select_hosts<'t>(query: &HostQuery, table: &'t HostTable, console: &Console) 
 fn check_login(login: &LoginSettings, host: &HostView, agent: SshAgentState) -> io::Result<LoginCheckResult> {
     let ssh = SshCommand::for_route(login, &Route::resolve(login, host));
     let is_agent_forwarded = agent == SshAgentState::Forwarded;
+    // The flag says whether ssh may use the agent. `try_login` returns ssh's messages, or `None` after a success.
     let Some(mut messages) = try_login(&ssh, !is_agent_forwarded)? else { return Ok(LoginCheckResult::Succeeded) };
     if is_agent_forwarded && LoginError::from_messages(&messages) == LoginError::Denied {
         let Some(with_agent) = try_login(&ssh, true)? else {

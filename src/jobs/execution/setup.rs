@@ -73,7 +73,8 @@ pub(super) fn start(
     }
     let recent_job = admit(spec)?;
 
-    // A failed copy is reported only for a detached job, because no other outlasts the cache that sshd has created.
+    // Copy the Kerberos ticket, so that the job can outlast the cache that sshd deletes at logout. Only a detached job
+    // needs that, so only it gets a warning if the copy fails.
     if !spec.forbids_kerberos_copy
         && let Err(warning) = kerberos::keep_own_ticket()
         && spec.detachment.is_some()
@@ -121,7 +122,8 @@ pub(super) fn start(
     Ok(StartedJob { pid: Pid::from_raw(child.id().cast_signed()), variables, streams, recent_job })
 }
 
-/// Declines the job if the user's jobs keep failing here, and otherwise adds it to the recent ones.
+/// Declines the job if the user's jobs keep failing here and it has another host to try. Otherwise it adds the job to
+/// this host's recent ones, by which such failures are counted. Only a job with `spec.sweep` is declined or counted.
 fn admit(spec: &JobSpec) -> Result<Option<RecentJob>, JobEnd> {
     let Some(ticket) = spec.ticket.as_ref().or(spec.ticket_without_gpus.as_ref()) else { return Ok(None) };
     let jobs = RecentJobs::open(ticket.daemon.host());
@@ -212,8 +214,8 @@ fn acquire_job_reservation(spec: &JobSpec, command: &mut Command, events: &Recei
     Ok(())
 }
 
-/// The job's ticket. If an older caller has sent none, one is made, so that the job is listed and gets the host's time
-/// limit.
+/// The job's ticket: `spec.ticket` if it has GPUs, and otherwise `spec.ticket_without_gpus`. If an older caller has
+/// sent neither, one is made, so that the job is listed and gets the host's time limit.
 fn find_ticket(spec: &JobSpec) -> Option<ReservationTicket> {
     spec.ticket.clone().or_else(|| spec.ticket_without_gpus.clone()).or_else(|| {
         let daemon = match &spec.role {

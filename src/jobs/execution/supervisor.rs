@@ -5,6 +5,9 @@
 //! closes, as under ssh. A separate process, the *holder*, renews the reservation, and signals the time limit and idle
 //! GPUs.
 //!
+//! A job is a single command, one *rank* of a command on several hosts, or a *worker* of `peermon workers`.
+//! `spec.version` is the caller's protocol version, and an older caller gets only the messages that it knows.
+//!
 //! Every write that can block has its own thread, so the main loop keeps its deadlines when the network is down.
 
 use std::ffi::{OsStr, OsString};
@@ -60,7 +63,8 @@ const TERMINAL_DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often the list of processes that keep a job open is updated.
 const OUTPUT_WRITERS_SCAN_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The output that the helpers of an ended job may still deliver to a slow reader: several times what their pipes hold.
+/// The output that the remaining processes of an ended job may still deliver to a slow reader: several times what their
+/// pipes hold.
 const OUTPUT_AFTER_END_BYTES_MAX: usize = 1 << 20;
 
 /// Time for systemd to signal all processes of a unit, which it does one by one.
@@ -263,6 +267,7 @@ struct Supervisor {
     intervention: Option<Intervention>,
     is_host_out_of_memory: bool,
     may_leave_container: bool,
+    /// A worker's `--retire` command, which runs before the worker is signalled if it is stopped gracefully.
     retire: Option<Command>,
     /// The master of the job's terminal.
     terminal: Option<File>,
@@ -611,6 +616,8 @@ impl Supervisor {
         }
     }
 
+    /// Sends `signal`, and then `CONT` so that suspended processes can handle it. `KILL` follows after `--grace`, which
+    /// a further call with the same scope does not extend.
     fn stop_processes(&mut self, scope: ProcessScope, signal: Signal) {
         let kill_at = match self.phase {
             JobPhase::Done => return,

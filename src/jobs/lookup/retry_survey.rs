@@ -50,6 +50,8 @@ pub(crate) fn run(ids: &[String], client: &ClientArgs, console: &Console) -> Res
         }
     }
 
+    // `Gone` means that the host has no process of the job. A reply that confirms no end makes the job inconclusive,
+    // which delays its next survey.
     for ActionReply { id, outcome, .. } in session.perform_job_action(Action::Check, requests, &snapshot, false) {
         if outcome != Ok(Outcome::Gone) {
             report.stopped.remove(&id);
@@ -61,8 +63,8 @@ pub(crate) fn run(ids: &[String], client: &ClientArgs, console: &Console) -> Res
     console.print(&serde_json::to_string(&report).expect("only ids"))
 }
 
-/// Whether the job had one host, whose supervisor saw the command end. For a lost job, a recorded usage shows that, as
-/// after a shutdown.
+/// Whether the job had one host, whose supervisor saw the command end. A lost job counts only if its usage was
+/// recorded, which shows that the supervisor wrote the end, as it does at a shutdown.
 fn has_supervisor_seen_end(start: &StartRecord, end: &EndRecord) -> bool {
     start.hosts.len() == 1 && (end.state != JobState::Lost || end.usage.is_some())
 }

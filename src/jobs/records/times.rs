@@ -20,7 +20,8 @@ use crate::os::fs::nfs;
 const SHOWN_FILE: &str = "shown";
 
 impl JobStore {
-    /// The file system's Unix time, or `None` if the store is missing or read-only. This needs no disk space.
+    /// The file system's Unix time, or `None` if the store is missing or read-only. It touches the store's directory
+    /// and reads the resulting time, which needs no disk space.
     pub fn read_clock(&self) -> Option<Duration> {
         let directory = nfs::confirm_missing(self.path(), File::open).ok()?;
         futimens(&directory, &TimeSpec::UTIME_NOW, &TimeSpec::UTIME_NOW).ok()?;
@@ -29,6 +30,7 @@ impl JobStore {
 
     /// Notes that the user has seen how a job ended. Only the first time counts.
     pub fn mark_shown(&self, record: &JobRecord) {
+        // A record without a store time comes from an earlier release, and already counts as shown.
         if record.store_time().is_none() {
             return;
         }
@@ -42,7 +44,8 @@ impl JobStore {
             return;
         }
 
-        // A missing mark is harmless: the job stays among the latest of its name, so no failure is hidden.
+        // Failing to write the mark is harmless. The result then counts as unseen, so the job's name still selects it,
+        // and no failure is hidden.
         ignore_error(
             "mark the result as shown",
             File::options().write(true).create_new(true).mode(0o600).open(self.dir(record.id).join(SHOWN_FILE)),
@@ -56,7 +59,8 @@ impl JobStore {
     /// When the job's `end` was stored.
     pub fn end_stored_at(&self, id: JobId, end: &EndRecord) -> Duration {
         modified_at(&self.dir(id).join(END_FILE)).unwrap_or_else(|| {
-            // A cancellation on a full disk reuses an older file.
+            // A job that never started has its end in the start file. After a cancellation on a full disk, that file is
+            // a link to the older `job.json`, so take the end's own time if it is later.
             let written_at = modified_at(&self.dir(id).join(START_FILE)).unwrap_or_default();
             written_at.max(Duration::from_secs(end.at))
         })

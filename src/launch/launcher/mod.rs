@@ -37,6 +37,7 @@ pub(crate) enum HostSelectionMode {
     Best,
     /// The user's usual host among the nearly best.
     Sticky,
+    /// The host that the user's previous session used.
     Last(last_host::SessionKind),
     Named(HostName),
 }
@@ -85,7 +86,8 @@ impl<'a> Launcher<'a> {
         table.hosts.iter_mut().filter(|host| Some(host.id) == local_id).for_each(ignore_missing_sshd);
     }
 
-    /// Applies `[ssh] names`, `--sticky` and then `reorder`.
+    /// Excludes the hosts that the setting `[ssh] names` does not allow, moves the user's usual host to the front for
+    /// `--sticky`, and then applies `reorder`.
     pub fn adjust_ranking(&self, ranking: &mut Ranking<'_>, should_explain: bool, reorder: impl Fn(&mut Ranking<'_>)) {
         exclude_untrusted_host_names(&self.query, ranking, should_explain.then_some(self.console));
         if self.options.selection == HostSelectionMode::Sticky {
@@ -119,8 +121,9 @@ impl<'a> Launcher<'a> {
     /// Moves the host of the previous login behind the others that are tied for best: `[a, b, c]` becomes `[b, c, a]`.
     /// If that login did work, a second terminal merely opens on another good host.
     ///
-    /// The host keeps its place if each tied host behind it has refused a login or has more `stray_tasks`. Those are
-    /// the tasks beyond the best host's load, counted only for a host that is tied because they are disregarded.
+    /// The host moves only if a tied host behind it has refused no login and has no more *stray tasks* than it has.
+    /// Stray tasks are a little load beyond the best host's, despite which a host counts as tied. A host also stays in
+    /// place if it needs no ssh, or if it is in `refusing`, whose hosts are demoted separately.
     fn demote_just_tried_host(&self, ranking: &mut Ranking<'_>, refusing: &[NodeId], should_explain: bool) {
         let Some(name) = &self.options.just_tried_host else { return };
         let tied_count = ranking.count_tied_for_best(self.query.policy());
@@ -158,7 +161,8 @@ impl<'a> Launcher<'a> {
         Ok(hosts)
     }
 
-    /// Returns at least one host, best first, and how many of them to try.
+    /// Returns at least one host, best first, and how many of them to try. The list is not cut to that number: it has
+    /// all eligible hosts, unless the user has chosen one.
     pub fn candidates<'t>(
         &self,
         table: &'t HostTable,

@@ -33,7 +33,8 @@ const RECONNECT_DELAY_MIN: Duration = Duration::from_secs(1);
 const RECONNECT_DELAY_MAX: Duration = Duration::from_secs(16);
 
 impl ReservationRequester {
-    /// Notes that the request avoids a host that an equal request might be able to use.
+    /// Notes that the request skips an eligible host on which it has failed. Another request of the same shape might be
+    /// able to use that host, so after `HOST_AVOIDANCE_TIMEOUT` this one stops blocking it.
     pub(super) fn record_avoided_host(&mut self) {
         self.avoiding_hosts_since.get_or_insert_with(clock::now);
     }
@@ -43,7 +44,8 @@ impl ReservationRequester {
         self.job.shape = self.job.id.as_u64();
     }
 
-    /// Puts the request before its user's other waiting jobs. Call it once, before the first round.
+    /// Puts the request before its user's non-interactive jobs, by backdating its submission. Call it once, before the
+    /// first round.
     pub fn mark_interactive(&mut self) {
         self.started_unix_micros = self.started_unix_micros.saturating_sub(INTERACTIVE_HEAD_START_MICROS);
     }
@@ -125,7 +127,8 @@ impl ReservationRequester {
         if self.is_registered
             && let Ok(mut client) = Client::connect(&query.daemon, &query.settings.environment)
         {
-            // The runner of a detached job keeps it registered until it has started.
+            // Report the status before leaving. A detached job stays in the queue until it has started, because the
+            // process that manages it has registered it too. As `Starting`, it does not use up a turn.
             self.wait_reason = is_starting.then_some(WaitReason::Starting);
             let _ = self.report_waiting(&mut client).and_then(|_| client.dequeue(&[self.job.id]));
         }

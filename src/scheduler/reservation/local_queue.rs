@@ -119,9 +119,10 @@ impl LocalQueue {
     /// Registers all of `jobs` or none. More may follow, so turns are not assigned until another method is called. A
     /// job that this client has already registered keeps its place, and gets the new shape.
     ///
-    /// The client is the *runner*, the process that manages a user's detached jobs and owns their order. After a
-    /// restart of the daemon, the runner's child that launches a job may register it first, with a time that was
-    /// rounded at another moment. The runner's time then replaces it.
+    /// The client is the *runner*, the process that manages a user's detached jobs and decides their order. If only
+    /// another process has registered a job so far, the runner's submission time replaces that process's. This happens
+    /// after a restart of the daemon, if the child that launches the job registers first. Ages are in whole seconds, so
+    /// the child's time could put the job out of order.
     pub fn enqueue(
         &mut self,
         time: ClockReadings,
@@ -298,6 +299,7 @@ impl UserQueue {
         });
 
         if !entry.processes.contains(&client.token) {
+            // If the list is full, the new process replaces the last one.
             entry.processes.truncate(PROCESSES_PER_JOB_MAX - 1);
             entry.processes.push(client.token);
             self.needs_rescheduling = true;
@@ -381,9 +383,10 @@ impl UserQueue {
         }
 
         let is_running = |token: &ProcessToken| self.processes.get(token).is_some_and(|process| !process.is_silent);
-        // The size and the oldest member of each group.
+        // For each group, keyed by shape and by whether it avoids hosts: its size, and the index of its oldest request.
         let mut groups = BTreeMap::<(u64, bool), (usize, usize)>::new();
-        // The rank, index and group of each request that could get a turn.
+        // For each request that could get a turn: its place in its group, its index, and the index of the group's
+        // oldest request. With requests a1, a2 and b1 in groups a and b, sorting gives a1, b1, a2.
         let mut candidates = Vec::new();
         for (index, entry) in self.entries.values().enumerate() {
             if !entry.is_starting() && entry.processes.iter().any(is_running) {

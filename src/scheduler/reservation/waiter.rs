@@ -191,7 +191,8 @@ impl Waiter {
         ClaimIntent { set_aside: self.set_aside.is_chosen(host), is_probe: self.is_probing }
     }
 
-    /// Records the details of an answer. Call it before [`Waiter::interpret_answer`].
+    /// Records the *details* of an answer: why the host granted nothing, and how far it is from a grant. Older daemons
+    /// send none. Call it before [`Waiter::interpret_answer`].
     pub fn record_answer_details(&mut self, now: Timestamp, host: NodeId, details: AnswerDetails) {
         self.set_aside.record_answer(now, host, details);
     }
@@ -208,6 +209,7 @@ impl Waiter {
         let block_reason = match answer {
             Some(ClaimAnswer::Given(devices)) if devices.count_ones() == u32::from(self.gpus_per_host) => {
                 self.granting_hosts.push(host);
+                // A request without GPUs may be granted the `JOB_SLOT` bit, which is no GPU.
                 return Some(ClaimOutcome::Granted(devices & !Claim::JOB_SLOT));
             }
             Some(ClaimAnswer::Open) => {
@@ -224,7 +226,8 @@ impl Waiter {
         Some(ClaimOutcome::Blocked(block_reason))
     }
 
-    /// Returns the cancellations to send to the hosts that `is_selected` selects.
+    /// Returns the cancellations to send to the hosts that `is_selected` selects. With `keep_position`, the request
+    /// gives up any grant there but stays in the host's queue.
     pub fn cancel_claims(&mut self, keep_position: bool, is_selected: impl Fn(NodeId) -> bool) -> Vec<(NodeId, Claim)> {
         self.granting_hosts.retain(|host| !is_selected(*host));
         for host in self.open_claims.keys().filter(|host| is_selected(**host)) {

@@ -69,6 +69,7 @@ pub(super) struct BaselineSimulator<P: Protocol> {
     queue: BTreeMap<(Timestamp, u64), HostEvent<P::Message>>,
     sequence: u64,
     interval: Duration,
+    /// A running hash of the time and host of each handled event. It shows whether two runs were the same.
     event_hash: u64,
 }
 
@@ -138,6 +139,8 @@ impl<P: Protocol> BaselineSimulator<P> {
             let datagrams = payload_len.div_ceil(DATAGRAM_BYTES_MAX - ENCRYPTION_OVERHEAD_BYTES).max(1);
             self.traffic.sent_datagrams += datagrams;
             self.traffic.sent_bytes += payload_len + datagrams * (ENCRYPTION_OVERHEAD_BYTES + FRAMING_BYTES);
+            // Ignore any duplicate that the network makes. A message of several datagrams is lost or delivered as a
+            // whole.
             if let [Some(delay), _] = self.network.delivery_delays(&mut self.rng, host, to) {
                 self.schedule(self.now.after(delay), to, BaselineProtocolEvent::Arrival(host, message));
             }
@@ -162,6 +165,7 @@ impl<P: Protocol> SimulatedCluster for BaselineSimulator<P> {
 
     fn sample_data_ages(&self, statistics: &mut HostTableStatistics, max_observers: usize) {
         let live_hosts: Vec<usize> = (0..self.hosts.len()).filter(|host| self.is_up[*host]).collect();
+        // Take about `max_observers` evenly spaced hosts, and record the age of their data in report intervals.
         for observer in live_hosts.iter().step_by((live_hosts.len() / max_observers.max(1)).max(1)) {
             for subject in live_hosts.iter().filter(|subject| *subject != observer) {
                 let sampled_at = self.hosts[*observer].last_sample_time(self.now, *subject);

@@ -24,6 +24,7 @@ const SMOOTHING_WEIGHT: f64 = 0.02;
 struct ScuttlebuttEntry {
     /// Each round is a heartbeat, so versions grow by one a round.
     version: u64,
+    /// When the host sampled the load in this version. It samples once per interval, not in every round.
     created_at: Timestamp,
     /// When a newer version last arrived, and the mean interval between arrivals.
     updated_at: Timestamp,
@@ -33,7 +34,8 @@ struct ScuttlebuttEntry {
 pub(in crate::sim) enum ScuttlebuttMessage {
     /// A digest of the versions held, by host number. It requests a reply.
     Digest(Vec<u64>),
-    /// Newer entries and, in a reply to a digest, what the responder lacks.
+    /// Newer entries, each as host, version and sample time. A reply to a digest adds the responder's own versions, so
+    /// that it can be sent what it lacks.
     Deltas(Vec<(usize, u64, Timestamp)>, Option<Vec<u64>>),
 }
 

@@ -14,7 +14,8 @@ const BURST_INTERVAL: Duration = Duration::from_millis(50);
 /// recovered by repair.
 const QUEUE_BYTES_MAX: usize = 1 << 20;
 
-/// A burst ends once it reaches this many bytes of memory: twelve full responses.
+/// A burst also ends once its messages occupy this much memory, as twelve full responses do. This limits messages that
+/// are much larger than one datagram.
 const BURST_BYTES_MAX: usize = 192 << 10;
 
 /// A queued message and its enqueue time.

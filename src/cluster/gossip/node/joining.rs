@@ -17,8 +17,8 @@ use crate::cluster::gossip::{Event, NodeOutput};
 
 impl Node {
     pub(super) fn tick_cluster_join(&mut self, now: Timestamp) {
-        // A live peer counts as heard, because a whole join can consist of datagrams that arrived before their senders
-        // were members.
+        // If no member has been heard yet but a peer is alive, count that peer as heard. Only datagrams from members
+        // are recorded, and during a join all of them may arrive before their senders become members.
         if self.components.discovery.last_heard().is_none()
             && let Some(peer) = self.live_set.live_ids.iter().copied().find(|id| *id != self.id())
         {
@@ -38,6 +38,8 @@ impl Node {
         });
 
         match self.with_components(now, |components, cx, _| components.initial_sync.start_round_if_due(cx)) {
+            // A round first corrects our version numbers if they came from a clock that was far ahead of the peers'. It
+            // then asks about hosts that are not verified yet, and sends our digest.
             Some(SyncRoundAction::CompareDigests) => {
                 self.with_components(now, |components, cx, out| {
                     components.local_host.align_incarnation_with_peers(cx, out)
@@ -65,7 +67,7 @@ impl Node {
         }
     }
 
-    /// Whether `member` has left, and no other peer is alive.
+    /// Whether `member` has left, and no other verified peer is available.
     pub(super) fn was_last_to_leave(&self, now: Timestamp, member: NodeId) -> bool {
         if !self.roster.get(member).is_some_and(|host| host.has_left()) {
             return false;
@@ -78,6 +80,8 @@ impl Node {
     /// Compares a peer's bucket hashes and requests the metadata records that differ.
     pub(super) fn handle_bucket_hashes(&mut self, now: Timestamp, sender: &Sender, hashes: &[u32]) {
         let differing_bucket_indices = differing_buckets(&self.context(now), hashes);
+        // An equal bucket shows that the peer knows the same hosts, so it vouches for them. A bucket that differs only
+        // by our unverified hosts has nothing to fetch.
         self.confirm_hosts_in_equal_buckets(now, sender, &differing_bucket_indices);
         let differing_bucket_indices = buckets_with_new_records(&self.context(now), hashes, differing_bucket_indices);
         if differing_bucket_indices.is_empty() {
@@ -102,7 +106,9 @@ impl Node {
         });
     }
 
-    /// Updates the sync state after a response.
+    /// Handles the number of new metadata records in a peer's response. Three or more suggest that more are missing, so
+    /// the next round of an initial sync comes sooner. Any new record restarts the count of matching digests, and lets
+    /// routine comparisons use this peer again.
     pub(super) fn record_sync_response(&mut self, now: Timestamp, sender: &Sender, new_metadata_count: usize) {
         if new_metadata_count >= SMALL_RESPONSE_RECORDS_MAX / 2 {
             self.components.initial_sync.expedite_next_round(now);
@@ -115,7 +121,7 @@ impl Node {
         }
     }
 
-    /// Records that a peer has no metadata record that we lack.
+    /// Records that a peer has no metadata record that we lack. Enough such matches end the initial sync.
     pub(super) fn record_matching_digest(&mut self, now: Timestamp) {
         if !self.components.initial_sync.is_joining() {
             return;
@@ -148,6 +154,7 @@ impl Node {
         let known_host = hosts_at_address.find(|id| cx.roster.session_of(*id) == Some(session) && is_alive(id));
         drop(hosts_at_address);
 
+        // A live host that we know under this session needs no sync, unless we are isolated.
         if let Some(id) = known_host {
             self.record_datagram_from_host(now, id);
             self.record_reply(id);
@@ -158,7 +165,7 @@ impl Node {
         self.components.discovery.suppress_hellos(now, address);
 
         // The peer is unknown, has restarted, or may hold a wrong metadata record for us. Send our metadata and compare
-        // digests.
+        // digests. `CardHash` carries the digest, and `confirm` asks for a reply even if it matches.
         let to = Destination::Stranger { address, session };
         self.with_components(now, |components, cx, out| {
             components.initial_sync.schedule_request(
