@@ -42,7 +42,25 @@ const COLUMN_GAP: &str = "  ";
 /// Formats these columns of `hosts`, in the given order.
 #[must_use]
 pub fn hosts(hosts: &[&HostView], fields: &[Field], style: ColourStyle) -> String {
-    let rows = hosts.iter().map(|host| fields.iter().map(|field| cell(field, host)).collect());
+    hosts_without_domain(hosts, fields, CommonDomain::default(), style)
+}
+
+/// Like [`hosts`], but omits `domain` from the names.
+#[must_use]
+pub fn hosts_without_domain(
+    hosts: &[&HostView],
+    fields: &[Field],
+    domain: CommonDomain<'_>,
+    style: ColourStyle,
+) -> String {
+    let short_cell = |field: &Field, host: &HostView| {
+        let mut cell = cell(field, host);
+        if field.name == Field::NAME.name {
+            cell.text = domain.strip(&cell.text).to_owned();
+        }
+        cell
+    };
+    let rows = hosts.iter().map(|host| fields.iter().map(|field| short_cell(field, host)).collect());
     let header =
         fields.iter().map(|field| Cell { text: field.heading.to_owned(), emphasis: Emphasis::Heading }).collect();
     let rows: Vec<Vec<Cell>> = std::iter::once(header).chain(rows).collect();

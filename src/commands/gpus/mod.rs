@@ -56,11 +56,15 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
         }
     }
 
-    console.print(&if args.json {
-        gpus::format_json(&rows)
+    if args.json {
+        console.print(&gpus::format_json(&rows))?;
     } else {
-        gpus::format_table(&rows, console.colour_style())
-    })?;
+        let domain = CommonDomain::of(&table.hosts);
+        for row in &mut rows {
+            row.host = domain.strip(&row.host).to_owned();
+        }
+        console.print(&gpus::format_table(&rows, console.colour_style()))?;
+    }
 
     if !args.free {
         report_down_hosts(&hosts, &table, console);

@@ -7,6 +7,7 @@ use crate::cli::host_query::option_checks::mistaken_free_field_warning;
 use crate::cli::host_query::shortage::{HostCounts, no_eligible_host_error};
 use crate::cli::host_query::{HostQuery, HostTableReply};
 use crate::cli::host_table::{isolation_warning, local_host};
+use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::names::HostNamingMode;
 use crate::cli::render::{self, ColourStyle, table};
 use crate::cli::watch::RenderedOutput;
@@ -135,7 +136,11 @@ impl HostListing {
         let fields = if self.fields.is_empty() { &FIELDS[..] } else { &self.fields };
         let text = match self.format {
             Format::Table => {
-                table::hosts(&rows, &table::columns_to_show(&self.fields, self.naming, &table.hosts), self.style)
+                let columns = table::columns_to_show(&self.fields, self.naming, &table.hosts);
+                // Columns that the user has selected are printed whole.
+                let domain =
+                    if self.fields.is_empty() { CommonDomain::of(&table.hosts) } else { CommonDomain::default() };
+                table::hosts_without_domain(&rows, &columns, domain, self.style)
             }
             Format::Names => render::names::hosts(&rows, self.naming),
             Format::Folded => folded_host_list(&rows, self.naming),

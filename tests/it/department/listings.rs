@@ -82,6 +82,19 @@ fn summaries_fit_a_screen() {
 }
 
 #[test]
+fn only_default_tables_omit_the_domain() {
+    let daemon = department::daemon();
+    for command in ["query --all --output table", "gpus"] {
+        let text = run(&daemon, command).expect_success().stdout;
+        assert!(text.contains("gpu-1 ") && !text.contains(department::DOMAIN), "{command}: {text}");
+    }
+    for command in ["query", "query --output csv", "query --json", "query --output table --fields name", "gpus --json"]
+    {
+        assert!(run(&daemon, command).expect_success().stdout.contains(department::DOMAIN), "{command}");
+    }
+}
+
+#[test]
 fn short_history_forgets_down_hosts_sooner() {
     let time = |hour: u64| Timestamp::from_micros(0).after(Duration::from_secs(hour * 3_600));
     for (retention_hours, last_listed_hour) in [(12, 12), (48, 48), (720, 96)] {
