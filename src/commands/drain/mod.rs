@@ -118,7 +118,7 @@ fn print_drained_hosts(host_args: &[String], local_daemon: &LocalDaemon, console
         console.info(format_args!("down, listed with their last known drain: {down_names}"));
     }
     if !unknown_names.is_empty() {
-        console.info(format_args!("off, and possibly drained: {unknown_names}"));
+        console.info(format_args!("down, and possibly drained: {unknown_names}"));
     }
     Ok(Exit::Success)
 }

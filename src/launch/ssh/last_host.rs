@@ -13,7 +13,7 @@ use crate::cli::render::units::format_age;
 use crate::client::HostTable;
 use crate::config::Environment;
 use crate::facts::drain_of;
-use crate::model::HostView;
+use crate::model::{HostState, HostView};
 use crate::os::clock;
 use crate::os::fs::atomic_file;
 use crate::scheduler::placement::find_hosts_by_name;
@@ -110,7 +110,8 @@ pub(crate) fn find_host_if_up<'a>(
     };
 
     if !host.state.is_available() {
-        return Err(unavailable_host_error(name, description, host.state.as_str()));
+        let state = if host.state == HostState::Left { "shut down" } else { host.state.as_str() };
+        return Err(unavailable_host_error(name, description, state));
     }
     Ok(host)
 }
