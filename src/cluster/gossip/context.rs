@@ -144,8 +144,8 @@ pub(crate) enum Effect {
     BroadcastLocalRecord(RecordKind),
     /// Broadcast the local report as a refutation.
     BroadcastRefutation,
-    /// Send the local report to these peers, and also to our watchers. A suspicion names the newest version that the
-    /// watcher holds, so if we crashed, a report that only others had seen would wrongly refute it.
+    /// Send the local report to these peers, and also to our watchers. If we then crashed, a report that the watchers
+    /// had missed could refute their correct suspicion.
     SendReport(Vec<NodeId>),
     /// Broadcast the local host's departure.
     BroadcastDeparture(Departure),

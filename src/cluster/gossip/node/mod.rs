@@ -277,7 +277,8 @@ impl Node {
         }
 
         match message {
-            // The sender's own records, which we relay to our group: the hosts that share our first `bits` id bits.
+            // Records to relay to our group, the hosts that share our first `bits` id bits. We relay only the sender's
+            // own records, and a report that refutes a suspicion that the sender raised.
             Message::Handover { bits, urgency, records } => {
                 let mut outcome = self.merge_records(now, sender, queue_delay, records);
                 self.with_components(now, |components, cx, _| {

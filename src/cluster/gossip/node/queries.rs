@@ -59,7 +59,6 @@ impl Node {
         let verified_hosts = self.roster.iter().filter(|(_, host)| host.is_verified());
         let host_table_rows = verified_hosts.filter_map(|(id, host)| {
             let row = self.host_table_row(&cx, id, host)?;
-            // Skip the old rows with lower ids. If the next one equals the new row, reuse it.
             while previous_rows.next_if(|old| old.card.id < id).is_some() {}
             Some(previous_rows.next_if(|old| ***old == row).map_or_else(|| Arc::new(row), Arc::clone))
         });

@@ -56,7 +56,7 @@ impl IncarnationClock {
 
     /// Handles a clock jump, and returns the new time if the host may use it as its incarnation. It may not after a
     /// jump of more than half a year forward from a clock that was set: if the new time is wrong, that incarnation
-    /// would be close to or above the peers' limit.
+    /// could exceed the peers' limit.
     ///
     /// A backward jump never lowers the limit, since the old time may have been right.
     pub fn handle_clock_jump(&mut self, now: Timestamp, wall_clock_seconds: u64) -> Option<u64> {

@@ -141,9 +141,9 @@ impl Host {
         (self.metadata_cache.version, self.metadata_cache.session)
     }
 
-    /// Detects an inflated age, which could expire a live host. A report that claims to predate the stored one is
-    /// implausible if it has a later version in the same incarnation. A copy of the stored one may be somewhat older,
-    /// but not so old that it would have been late when the first copy arrived.
+    /// Detects an inflated age, which could expire a live host. A later report of the same incarnation cannot predate
+    /// the stored one. A copy of the stored one may be somewhat older, but not so old that it would have been late when
+    /// the first copy arrived.
     pub fn is_report_implausibly_old(&self, created_at: Timestamp, report: &Report, expiry: ExpiryThresholds) -> bool {
         let Some((stored, received_at)) = self.report.as_ref().zip(self.report_received_at) else { return false };
         let is_later_report =

@@ -74,8 +74,8 @@ fn has_usable_addresses(cx: &GossipContext, metadata: &HostMetadata, sender: &Se
     is_usable(&metadata.endpoint.address) && metadata.more_addresses.iter().all(is_usable)
 }
 
-/// Whether the advertised address is in `valid_ips`, and the address and port are neither our own nor different from
-/// those stored under the same id.
+/// Whether the advertised address and port are acceptable. `valid_ips` must allow the address. The pair must not be our
+/// own, and must match any that is stored under the same id.
 fn is_endpoint_allowed(cx: &GossipContext, metadata: &HostMetadata) -> bool {
     let address = metadata.endpoint.address;
     let stored =
