@@ -118,8 +118,8 @@ fn suggest_similar_name<'a>(input: &str, mut names: Vec<&'a str>) -> Option<&'a 
     if let [only_match] = names.iter().filter(|name| name.starts_with(&input)).collect::<Vec<_>>()[..] {
         return Some(only_match);
     }
-    // Allow a word of up to five letters only one edit, because two turn `stop` into `show`. `cpus` is exempt, because
-    // `closest_match` treats it as a synonym of `cores`.
+    // A word of up to five letters may differ by only one edit, because two turn `stop` into `show`. `cpus` is exempt,
+    // because `closest_match` treats it as a synonym of `cores`.
     closest_match(&input, &names)
         .filter(|name| input.len() > 5 || input == "cpus" || strsim::osa_distance(&input, name) <= 1)
 }

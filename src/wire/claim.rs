@@ -33,8 +33,8 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<Claim, CborError> {
     if is_in_range { Ok(claim) } else { Err(CborError::OutOfRange) }
 }
 
-/// Writes two fields: the kind of answer, and the granted mask, the number of requests ahead or zero. `Open` lets the
-/// client start without a reservation. `None` means that no answer has arrived yet.
+/// Writes two fields: the kind of answer and a value. The value is the granted mask, the number of requests ahead, or
+/// zero. `Open` lets the client start without a reservation. `None` means that no answer has arrived yet.
 pub(super) fn write_answer(out: &mut Writer, answer: Option<ClaimAnswer>) {
     let (state, value) = match answer {
         Some(ClaimAnswer::Given(granted)) => (0_u8, granted),

@@ -148,9 +148,8 @@ fn check_running_daemon(input: &DoctorInput, running_daemon: &RunningDaemon) -> 
         );
     }
 
-    // Check the directory in which the daemon saves its state. Skip this if the daemon's paths are not safe to put in a
-    // suggested command, if it is too old for a checkup, or if it is another user's private daemon, whose directory is
-    // unknown.
+    // Check the directory in which the daemon saves its state. Skip this if the daemon is untrusted, is too old for a
+    // checkup, or is another user's private daemon, whose directory is unknown.
     let is_state_dir_known = input.daemon_scope == DaemonScope::System || input.uid == privileges::current_uid();
     if running_daemon.is_trusted
         && checkup.is_some()

@@ -169,8 +169,8 @@ fn read_if_regular_file<T: Default>(
     let is_per_process_path = PER_PROCESS_PATHS.iter().any(|dir| path.starts_with(dir));
     let result = if is_per_process_path { None } else { Some(read(allowed_file_types)) };
 
-    // The first arm returns the contents, or any error except "not a regular file". The second skips the file: it has
-    // that error, or it was not read because a path such as `/dev/stdin` names another file in the daemon.
+    // Skip the file if it is not a regular one, or if its path, such as `/dev/stdin`, names another file in the daemon.
+    // Otherwise return the contents or the error.
     match result {
         Some(result)
             if !result.as_ref().err().and_then(underlying_io_error).is_some_and(NotRegularFile::is_cause_of) =>

@@ -70,7 +70,7 @@ pub fn format_table(summary: &HistorySummary, style: ColourStyle) -> String {
     let running = |value: Option<f64>| if lacks_load_average { load(value) } else { None };
 
     let row = |(name, usage): (&str, &UsageSummary)| {
-        // A missing value appears as `?` in a row that has other GPU use to show, and is blank otherwise.
+        // A missing GPU percentage appears as `?` if the row has a mean of busy GPUs, and is blank otherwise.
         let gpu_share = |value| percent(value).or(usage.gpus_busy_percent_mean.map(|_| "?".to_owned()));
         let texts = [
             Some(name.to_owned()),
