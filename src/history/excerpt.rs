@@ -227,8 +227,8 @@ impl History {
                 // is any source if the outage is the host's own account of itself, which may start too early.
                 let is_own_account = run.source == Some(id) || self.contact.local_id() == Some(id);
                 // A source may also correct an outage that it reported itself, if the segment starts within that
-                // outage. No address is compared, but addresses are the cause: an older daemon has a log for each of
-                // the host's addresses, and shows the host as down in those that are not in use.
+                // outage. This is needed because an older daemon has a log for each of the host's addresses, and shows
+                // the host as down in those that are not in use.
                 let is_other_address =
                     run.source == source && presence.at(run.steps.start).steps.start <= segment.steps.start;
                 let knows_better = status == Status::Up && (source == Some(id) || is_own_account || is_other_address);

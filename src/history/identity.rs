@@ -24,7 +24,7 @@ impl History {
     }
 
     /// The time of the host's latest sample. `logs` has every host, but `hosts` only those that were up in the last
-    /// day, so this is `None` for the others, and sorts first.
+    /// day. The others get `None`, which sorts first.
     fn last_step_of(&self, id: NodeId) -> Option<u64> {
         self.hosts.get(&id).map(|ring| ring.last_step)
     }

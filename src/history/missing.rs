@@ -20,8 +20,9 @@ const DAY_STEPS: u64 = DAY_HOURS as u64 * STEPS_PER_HOUR;
 const ALWAYS_ON_DOWN_STEPS_MAX: u64 = 4 * STEPS_PER_HOUR;
 
 impl History {
-    /// The peers that have not been heard since this daemon's last absence, and are not known to be dead or shut down.
-    /// A `ring` holds a host's recent samples and state. `is_tracked` is set once the host is heard or found dead.
+    /// The peers that have not been heard since this daemon was stopped, suspended or isolated, and are not known to be
+    /// dead or shut down. A `ring` holds a host's recent samples and state. `is_tracked` is set once the host is heard
+    /// or recorded as overdue.
     fn unheard_hosts(&self) -> Vec<NodeId> {
         let unheard = self.hosts.iter().filter(|(id, ring)| {
             let is_gone = matches!(ring.state, RecordedHostState::Left | RecordedHostState::Dead);
@@ -79,7 +80,7 @@ impl History {
             return Some(0);
         }
 
-        // `end` is where the host's last recorded period ends. Its `source` is the peer that supplied it, if any.
+        // `last_run` is the period in which the host was last up. Its `source` is the peer that supplied it, if any.
         let last_run = log.presence.at(ring.last_step);
         let end = last_run.steps.end;
         let witness = match last_run.source {

@@ -59,9 +59,9 @@ pub(super) struct SavedHistory<Rings = Vec<SavedRing>, Log = HostLog, Archived =
     pub rings: Rings,
     /// Each host's events and the times at which it was up or down, by host id.
     pub logs: Vec<([u8; 6], Log)>,
-    /// The times at which the whole network was observed.
+    /// The times at which the whole lab was observed.
     pub coverage: Presence,
-    /// The first hour that is not in `archive`, which holds each host's hourly readings.
+    /// The hour after the last one in `archive`, which holds each host's hourly readings.
     pub archive_end_hour: u64,
     pub archive: Vec<([u8; 6], Archived)>,
 }

@@ -50,8 +50,8 @@ impl History {
                 self.add_events(&mut reply, now, Some(name), day);
             }
             HistoryQuery::Then(age_seconds) => {
-                // `Then` asks for all hosts as they were `age_seconds` ago. The present also lists those that have been
-                // down for days.
+                // `Then` asks for all hosts as they were `age_seconds` ago. A query for the present also lists the
+                // hosts that have been down for days.
                 let step = self.step_at_age(now, (*age_seconds).into());
                 let ended_seconds = self.age_of_step(now, step);
                 if step >= self.day_start() {

@@ -59,7 +59,7 @@ impl History {
                 continue;
             }
 
-            // A host has one log for each address that it has had. The first is the latest.
+            // A name may have logs under several ids. The first is the latest.
             let capacity = timeline.logs[0].1.capacity;
             // The host counts as a member of the lab in the first `member_slots` slots: all of them, unless it was
             // retired and went down for good within the period. If that was after 10 of 24 slots, the lab's totals omit
@@ -109,8 +109,8 @@ impl History {
     }
 
     /// The steps of `period` that the history still holds, and the length of the whole period in steps. The length
-    /// includes time that is not held, so that such time counts as unobserved. A period ends at the newest step at the
-    /// latest.
+    /// includes time that is not held, so that such time counts as unobserved. It excludes any time after the newest
+    /// step.
     fn steps_of_period(&self, now: Timestamp, period: HistoryPeriod) -> (Steps, u64) {
         let end = self.step_at_age(now, period.until_seconds) + 1;
         let end_age = period.until_seconds.max(self.age_of_step(now, self.step));
@@ -164,7 +164,6 @@ fn infer_availability(mut cell: Cell) -> Cell {
 }
 
 impl LabSlot {
-    /// Adds one host's cell for this slot.
     fn add(&mut self, mut cell: Cell, capacity: HostCapacity) {
         let up = cell.up as f64;
         self.observed = self.observed.max(cell.up + cell.down);

@@ -106,7 +106,7 @@ impl History {
         let mut piece = Vec::new();
         let mut next = cursor;
         // A request about the lab covers every host from the cursor on. Any other request covers only the cursor's
-        // host, for which the requester names this one.
+        // host, which the requester sets to this host.
         let ids = self.logs.range(cursor.0..).map(|(id, _)| *id);
         for id in ids.take_while(|id| request.is_about_lab || *id == cursor.0) {
             let steps = request.own_steps(if id == cursor.0 { cursor.1 } else { request.steps.start });
