@@ -96,8 +96,7 @@ pub struct HoldReservationRequest {
     /// The number of GPUs needed.
     pub count: u8,
     /// The GPUs on which the job is running; zero before it starts. A job that runs without GPUs sets `Claim::JOB_SLOT`
-    /// instead, a bit that stands for no GPU. Waiting jobs claim that bit so that they do not all start on one host at
-    /// once.
+    /// instead, a bit that is not a GPU.
     pub active_gpu_mask: u32,
     /// The age of the reservation, which a restarted daemon does not know.
     pub age_seconds: u32,

@@ -17,8 +17,8 @@ use crate::model::Timestamp;
 pub struct Avoidance {
     /// The Unix time at which the host is asked again.
     pub until: u64,
-    /// The Unix time at which the host's own pause ends, which is shown to the user. After a long pause is announced,
-    /// it is later than `until`: the host is asked early, in case a success has ended the pause.
+    /// The Unix time at which the host's own pause ends, which is shown to the user. For a long pause, it is later
+    /// than `until`: the host is asked early, in case a success has ended the pause.
     pub due_at: u64,
     /// How sure the host is that it causes the failures itself.
     pub blame: Blame,

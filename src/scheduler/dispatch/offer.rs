@@ -64,8 +64,8 @@ impl Offer<'_> {
         }
 
         // The caller is *aware* of trouble if this job has excluded or avoided the host, or a caller has stored a
-        // suspicion of it. A suspected host declines an unaware caller once, so that it returns having looked for
-        // evidence.
+        // suspicion of it. A suspected host declines an unaware caller once, so that the caller looks for evidence
+        // before it asks again.
         let is_aware = policy.has_met_trouble(self.host)
             || self.avoidance.is_some_and(|avoidance| avoidance.blame == Blame::Suspected);
         let mut job = SweepJob {

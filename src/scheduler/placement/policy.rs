@@ -174,11 +174,11 @@ fn divide_by_cores(load: f64, cores: u32) -> f64 {
     if cores == 0 { f64::INFINITY } else { load / f64::from(cores) }
 }
 
-/// The sort key of PeerMon 1.1: the load per core in whole steps, the negated memory rounded to `step_kib`, or `memory
-/// / (1 + cpu)`. Memory that rounds to zero counts as a hundredth of a step.
+/// The sort key of PeerMon 1.1: the load per core in whole steps, the negated memory rounded to `step_kib`, or
+/// `memory / (1 + cpu)`. Memory that rounds to zero counts as a hundredth of a step.
 ///
-/// The quotient is rounded as in 1.1, whose division of whole numbers floors. That hundredth is a float there, so its
-/// quotient is truncated toward zero by `int()` instead.
+/// The quotient is rounded as in 1.1, whose division of whole numbers floors. A hundredth of a step is a float in 1.1,
+/// so `int()` truncates that quotient toward zero instead.
 fn classic_policy_cost(key: ClassicPolicySortKey, step_kib: u64, load: f64, cores: u32, memory_kib: u64) -> Cost {
     let cpu = match cores {
         0 => load,

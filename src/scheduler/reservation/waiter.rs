@@ -209,7 +209,7 @@ impl Waiter {
         let block_reason = match answer {
             Some(ClaimAnswer::Given(devices)) if devices.count_ones() == u32::from(self.gpus_per_host) => {
                 self.granting_hosts.push(host);
-                // A request without GPUs may be granted the `JOB_SLOT` bit, which is no GPU.
+                // A request without GPUs may be granted the `JOB_SLOT` bit, which is not a GPU.
                 return Some(ClaimOutcome::Granted(devices & !Claim::JOB_SLOT));
             }
             Some(ClaimAnswer::Open) => {

@@ -102,7 +102,7 @@ impl ReservationLedger {
         let waiters_ahead = self.count_waiters_ahead(request, index);
         if let Some(index) = index {
             let entry = &mut self.queue.entries[index];
-            // A probe that fits learns so from this answer, and needs no wake-up. `ready_since` lets the plan limit how
+            // This answer tells a probe that it fits, so it needs no wake-up. `ready_since` lets the plan limit how
             // long resources stay idle for a waiter that only probes.
             entry.is_notified = can_grant_now;
             entry.ready_since = if can_grant_now { Some(entry.ready_since.unwrap_or(now)) } else { None };
