@@ -228,7 +228,7 @@ impl Readings {
         }
         if let Some(users) = &self.users {
             let user_count = u32::try_from(users.names.len()).unwrap_or(u32::MAX);
-            // Set `should_avoid_host` for now. It matters only while the console is in use, and the host's console
+            // `should_avoid_host` starts as true. It matters only while the console is in use, and the host's console
             // policy may clear it before the facts are published.
             let presence =
                 UserPresence { users: user_count, console: users.is_console_in_use, should_avoid_host: true };

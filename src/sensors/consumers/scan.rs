@@ -187,7 +187,7 @@ fn read_status(dir: &Path) -> Option<ResidentMemory> {
 fn read_statm(dir: &Path) -> Option<ResidentMemory> {
     let statm = read_line(&dir.join("statm"))?;
     let pages = |index: usize| statm.split_ascii_whitespace().nth(index)?.parse::<u64>().ok();
-    // Field 1 counts all resident pages, and field 2 those of files and shared memory.
+    // The second field counts all resident pages, and the third those of files and shared memory.
     let anonymous_kib = pages(1)?.saturating_sub(pages(2)?).checked_mul(sysconf::page_bytes() >> 10)?;
     Some(ResidentMemory { anonymous_kib, peak_kib: anonymous_kib, ..ResidentMemory::default() })
 }
