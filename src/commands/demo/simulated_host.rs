@@ -165,8 +165,8 @@ impl DemoMachine {
         (MIN_JOB_DURATION + rng.duration_below(MAX_JOB_DURATION - MIN_JOB_DURATION)) * self.job_duration_factor
     }
 
-    /// Whether this workstation always has little load and no console user. Hosts 3 and 7 are the first such, one in
-    /// each lab.
+    /// Whether this workstation always has little load and no console user. The first two are hosts 3 and 7, one in
+    /// each room.
     fn is_free_seat(&self) -> bool {
         self.model.is_workstation && self.index % 4 == 3
     }

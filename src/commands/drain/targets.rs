@@ -27,8 +27,8 @@ const WRONG_SUBCOMMAND_HINTS: [(&[&str], &str); 4] = [
 /// Expands host lists and removes duplicates.
 pub(super) fn parse_hosts(args: &[String]) -> Result<Vec<SshHost>, Failure> {
     let host_lists: Result<Vec<HostList<SshHost>>, _> = args.iter().map(|arg| arg.parse()).collect();
-    // An argument that is no host list is probably part of an unquoted reason or time. With a bracket, a mistyped range
-    // is more likely, so the hint is omitted.
+    // An invalid host list is probably part of an unquoted reason or time. With a bracket, a mistyped range is more
+    // likely, so the hint is omitted.
     let hint = "put quotes around a reason or time that has spaces";
     let hint = if args.iter().any(|arg| arg.contains('[')) { "" } else { hint };
     let mut hosts = HostList::flatten(&host_lists.map_err(|error| Failure::new(Exit::Usage, error, hint))?);

@@ -38,7 +38,7 @@ pub(super) fn run(
     let mut is_connected = true;
     loop {
         let requested_at = clock::now();
-        // The daemon returns at least the last day's events even for a period of 0. Only the first request may need
+        // Every reply covers at least the last day's events, even for a period of 0. Only the first request may need
         // more, to reach back `since` seconds.
         let period = HistoryPeriod::last(if filter.is_none() { since.unwrap_or(0) } else { 0 });
         match query.fetch_period(host.cloned(), period) {

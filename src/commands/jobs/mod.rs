@@ -159,8 +159,7 @@ fn empty_list_message(args: &JobsArgs) -> &'static str {
 
 /// A list without a selection reads every record, so it also removes what has expired.
 fn select_jobs(session: &JobSession, args: &JobsArgs) -> Result<Selection, Failure> {
-    // Root may give the ids of other users' jobs on this host. They are shown only if no other argument is left over in
-    // `own_words`.
+    // Root may give the ids of other users' jobs on this host. They are shown only if every argument is such an id.
     if let Some((snapshot, own_words)) = other_users::select(session, &args.jobs)
         && own_words.is_empty()
     {

@@ -49,8 +49,8 @@ pub(super) fn hostfile_entries(
         }
     }
 
-    // These hosts need an IPv6 address, which the format cannot hold. The error cites a single problem: of those that
-    // any host has, the last in the order of `HostNameProblem`, which ends with the failed lookups.
+    // These hosts need an IPv6 address, which the format cannot hold. The error cites only one name problem, which
+    // may be that of any chosen host. Failed lookups are preferred, because they sort last in `HostNameProblem`.
     if !unsupported_hosts.is_empty() {
         return Err(unsupported_address_error(
             &unsupported_hosts,

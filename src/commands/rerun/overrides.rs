@@ -15,7 +15,7 @@ const FIRST_OPTION_INDEX: usize = 2;
 pub(super) struct Overrides {
     /// Each option and its value.
     options: Vec<(&'static str, String)>,
-    /// The values of `--env`, each under the name `PEERMON_JOB_ENV_NAME`. The option itself gets only `NAME`.
+    /// The variables that carry the values of `--env`: `--env A=1` is passed on as `--env A` and `PEERMON_JOB_ENV_A=1`.
     pub variables: Vec<(String, OsString)>,
 }
 

@@ -57,7 +57,7 @@ pub(super) fn warn_if_shared(log: &Path, id: JobId, store: &JobStore, console: &
     if log.to_string_lossy().contains(&id.to_string()) || log.metadata().is_ok_and(|file| !file.is_file()) {
         return;
     }
-    // Record this job as the log's latest user. `is_due` keeps a loop of submissions from warning about each one.
+    // Record this job as the latest to use the log. `is_due` keeps a loop of submissions from warning about each one.
     if let Some(other) = store.replace_last_use(log, id)
         && matches!(store.progress(other), Ok(JobProgress::Waiting | JobProgress::Started(_)))
         && advice::is_due(log, id)

@@ -52,7 +52,7 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     reject_time_as_command(args)?;
     let (mut plan, mut launcher) = prepare_run(args, console)?;
     ssh_checks::check_options(launcher.login(), &args.forwards).map_err(slurm::add_hint)?;
-    // Occupy the local ports of the forwards, so that no other program takes them while the job waits.
+    // Occupy the local ports of `-L`, so that no other program takes them while the job waits.
     plan.held_ports = ssh_checks::bind_forwarded_ports(&args.forwards)?.into();
 
     let script = Script::find(&plan.spec);

@@ -45,8 +45,7 @@ pub fn run(action: &SettingsAction, console: &Console) -> Result<Exit, Failure> 
         }
         SettingsAction::Set(SetArgs { name, values, file }) => {
             let mut settings = SettingsFile::open_or_default(file)?;
-            // Remember the daemon's settings from before the change. `is_outdated` later rereads them from disk, and
-            // compares.
+            // Remember the daemon's settings, which `is_outdated` later compares with the changed file.
             let previous = LocalDaemonConfig::for_scope(settings.source.scope);
             settings.set(name, values)?;
             // `file` holds the options `--user` and `--file`. If the user's own file was chosen without `--user`, say

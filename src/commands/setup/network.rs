@@ -35,7 +35,8 @@ enum KeySource<'a> {
 }
 
 /// Chooses where the key comes from. `--open` and `--key-file` decide first. Otherwise an existing key stays, even with
-/// `--new-key`. If a missing key is not allowed, it is fetched with `--join` and generated without it.
+/// `--new-key`. A missing key is generated with `--new-key`. Without that option, a host that needs a key fetches one
+/// if `--join` is given, and otherwise generates one.
 ///
 /// `is_keyless_allowed` is set for an upgrade, for an image, and if the settings allow running without a key.
 fn key_source<'a>(args: &'a NetworkArgs, has_key: bool, is_keyless_allowed: bool) -> KeySource<'a> {

@@ -16,7 +16,7 @@ use crate::os::shell;
 const DEFAULT_KEYS: [&str; 3] = ["id_ed25519", "id_ecdsa", "id_rsa"];
 
 /// Changes the crontab only if the user agrees on a terminal. `needs_logins` means that starting a job may need ssh, so
-/// the line must first check that cron has credentials.
+/// the crontab line must first check that cron has credentials.
 pub(super) fn offer_crontab_line(needs_logins: bool, may_ask: bool, console: &Console) -> Result<(), Failure> {
     if !io::stdin().is_terminal() || !console.is_stderr_terminal() {
         return Ok(());

@@ -26,8 +26,8 @@ pub(crate) fn add_hint(failure: Failure) -> Failure {
     // to the other hints.
     let (host_counts, requests): (Vec<_>, Vec<_>) = requests.partition(|request| request.name == "-n");
 
-    // An option is foreign if `peermon run` rejects it. `-o` and `-p` exist in both, so their values decide: `-o
-    // out.log` and `-p gpu` are Slurm's, while `-o User=me` and `-p 2222` are not.
+    // An option is foreign if `peermon run` rejects it. `-o` and `-p` exist in both, so their values decide:
+    // `-o out.log` and `-p gpu` are Slurm's, while `-o User=me` and `-p 2222` are not.
     let is_foreign = |request: &&Request| match request.name.as_str() {
         "-o" => !request.value.contains(['=', ' ']),
         "-p" => request.value.starts_with(char::is_alphabetic),

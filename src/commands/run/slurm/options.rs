@@ -105,8 +105,8 @@ impl Request {
     /// Whether the `given` options of `peermon run` override this one, as those of sbatch would.
     pub fn is_covered_by(&self, given: &[Self]) -> bool {
         let Some((_, names, _)) = self.row() else { return false };
-        // A row may name a variable instead of options. `--env` then covers it; its value here is only the variable's
-        // name.
+        // A row may name a variable instead of options. `--env NAME=VALUE` then covers it, and has already been
+        // shortened to `--env NAME`.
         given.iter().any(|option| option.is_one_of(names) || option.name == "--env" && option.value == *names)
     }
 
