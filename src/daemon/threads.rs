@@ -131,8 +131,8 @@ impl Threads {
             DaemonScope::System => SystemdSlice::Host,
             DaemonScope::User => SystemdSlice::User,
         };
-        // Helpers are the `peermon sense` processes, which read GPUs and run scripts. Only a private daemon, which runs
-        // under a user's account, starts its own. The system daemon's helpers are services.
+        // Helpers are the `peermon sense` processes, which read GPUs and run scripts. Only a private daemon starts its
+        // own. The system daemon's helpers are services.
         let paths = source.paths().ok();
         let helper_socket = match settings.scope {
             DaemonScope::System => None,

@@ -190,8 +190,8 @@ pub fn add_warnings(mut warnings: Vec<HealthCheckResult>, facts: &mut HostFacts,
             &[results.as_slice(), warnings.as_slice(), omission.as_slice()].concat(),
             &mut extended,
         );
-        // `trim_metadata` counts the facts that it drops, except for the CPU description and the disk percentage, which
-        // may give way to warnings.
+        // The warnings fit if `trim_metadata` reports no dropped fact. It does not count the CPU description and the
+        // disk percentage, which may give way to warnings.
         if extended.trim_metadata(metadata_len_max) == 0 {
             *facts = extended;
             return;

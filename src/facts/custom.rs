@@ -43,7 +43,7 @@ const NUMERIC_VALUE_MARKER: u8 = 0xff;
 const UNKNOWN_VALUE_MARKER: u8 = 0xff;
 
 /// In each of these definitions, the first closure after the fields validates received bytes. The second says whether a
-/// change is urgent: that of a key, a text value or the error is, but that of a number is not.
+/// change is urgent. A changed key, text value or error is urgent, but a changed number is not.
 pub(super) const CUSTOM_VALUES_FACT: Fact = Fact::optional(
     CUSTOM_VALUES_FACT_NUMBER,
     FactKind::Report,

@@ -28,8 +28,7 @@ impl Pager {
     }
 
     /// Draws the visible part of `panels` and of the text below them, and returns the footer. `panels` is an already
-    /// drawn picture of a host, as wide as `area`, or empty. It scrolls with the text, in which blank lines keep its
-    /// place.
+    /// drawn picture of a host, as wide as `area`, or empty. It scrolls with the text.
     pub fn draw(&mut self, panels: &Buffer, area: Rect, buffer: &mut Buffer) -> String {
         let mut lines = vec![""; panels.area.height.into()];
         lines.extend(wrap_text(&self.text, area.width.into()));
