@@ -5,8 +5,8 @@
 //! missing program, another host must first pass a *check*, which is a login that starts nothing.
 //!
 //! The `StartMode` says what is searching: a command that the user waits for (`Foreground`), the check of
-//! `run --detach` (`Submission`), the queue with no user present (`Queued`), or `workers`. An *optional login* is one
-//! to this machine, which only lets a detached job outlive the session that submits it.
+//! `run --detach` (`Submission`), the queue with no user present (`Queued`), or `workers`. An *optional login* goes to
+//! this machine. Its only purpose is to let a detached job outlive the session that submits it.
 //!
 //! A *sweep job* is one that may wait, and is detached or has no terminal as input. A host declines such jobs after
 //! several have failed there. See `docs/internals/dispatch.md`.
@@ -109,8 +109,8 @@ pub(crate) struct HostSearch<'a> {
     pub observer: &'a dyn LaunchObserver,
     attempts: Attempts,
     avoided_hosts: AvoidedHosts,
-    /// The end of the avoidance of this attempt's first host, read before the login. A later end after the job has
-    /// detached shows that the host has declined another job meanwhile, so its avoidance must stay.
+    /// Until when this attempt's first host was avoided, as read before the login. If that time has moved on once the
+    /// job has detached, the host has declined another job meanwhile, so the warning about it must stay.
     avoided_until_at_login: Option<u64>,
     /// The log of where similar jobs were sent and how they fared, which shows whether a failing host is at fault.
     placements: Placements,
@@ -341,7 +341,6 @@ impl<'a> HostSearch<'a> {
         // work.
         let hosts: Vec<&HostView> = self.possible_hosts(&table).into_iter().rev().collect();
         let remaining_count = hosts.iter().filter(|host| self.should_check(host)).count();
-        // A foreground job gives up without a check if fewer hosts are left to check than it needs.
         if self.mode() == StartMode::Foreground && remaining_count < self.requester.host_count() {
             return Err(give_up());
         }

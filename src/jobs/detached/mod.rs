@@ -211,9 +211,9 @@ fn retry_refused_logins(queue: &Queue, listing: &QueueListing, console: &Console
     }
 
     // Logins are retried when the pause after the latest refusal is over (`pause` is then `None`), or at once if this
-    // session has new credentials. They are new if no host has refused them, and they have not prompted a retry since
-    // the latest refusal. They include the keys of a forwarded agent. A user at a terminal gets the first retry without
-    // a pause.
+    // session has new credentials. Credentials, which here include the keys of a forwarded agent, are new if no host
+    // has refused them and they have not prompted a retry since the latest refusal. A user at a terminal gets the first
+    // retry without a pause.
     let credentials = Credentials::current(true);
     let is_refused = history.has_refusal_of(&credentials);
     let has_changed = !is_refused && history.record_offer(&credentials);

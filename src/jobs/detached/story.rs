@@ -62,8 +62,8 @@ fn next_attempts(store: &JobStore, record: &JobRecord) -> Vec<String> {
         // No time means that the job has excluded this host indefinitely.
         let Some(until) = until else { return format!("on {name} when refused logins are repeated") };
         let avoidance = AvoidedHosts::of_store(store).find_by_name(&name).unwrap_or_default();
-        // A host that fails the user's jobs pauses them. If it has confirmed that the fault is its own, and no job has
-        // started there since, a rerun goes there only as a last resort.
+        // A host on which the user's jobs keep failing declines them for a while. If it has confirmed that the fault is
+        // its own, and no job has started there since, a rerun goes there only as a last resort.
         if avoidance.blame == Blame::Confirmed && !avoidance.is_used && record.rerun_of().is_some() {
             return format!("on {name} only if no similar job starts and works elsewhere");
         }

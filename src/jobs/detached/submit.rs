@@ -4,7 +4,7 @@
 //! the job may not wait, or its login needs the user, the launch is *attended* instead: this command stays until the
 //! job has started.
 //!
-//! A job on several hosts has a *coordinator*: the process that launches it stays on this host to coordinate them.
+//! A job on several hosts has a *coordinator*: the process that launches it, which keeps running on this host.
 
 use std::ffi::OsString;
 use std::fs;

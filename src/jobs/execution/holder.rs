@@ -197,8 +197,8 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
         return outcome.send(io::stdout());
     }
 
-    // Renew before the job starts. If the daemon has not answered yet, the job reserves nothing and does not wait for
-    // it.
+    // Renew before the job starts, unless the daemon has not answered yet. That happens only to a job that reserves
+    // nothing, which need not wait for the daemon.
     if config.daemon.is_some() {
         holder.renew();
     }

@@ -123,7 +123,8 @@ pub(super) fn start(
 }
 
 /// Declines the job if the user's jobs keep failing here and it has another host to try. Otherwise it adds the job to
-/// this host's recent ones, by which such failures are counted. Only a job with `spec.sweep` is declined or counted.
+/// this host's recent ones, by which such failures are counted. Only a job with `spec.sweep` can be declined or count
+/// as a failure, but any job's success resets the count.
 fn admit(spec: &JobSpec) -> Result<Option<RecentJob>, JobEnd> {
     let Some(ticket) = spec.ticket.as_ref().or(spec.ticket_without_gpus.as_ref()) else { return Ok(None) };
     let jobs = RecentJobs::open(ticket.daemon.host());

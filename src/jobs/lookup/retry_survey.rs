@@ -50,8 +50,8 @@ pub(crate) fn run(ids: &[String], client: &ClientArgs, console: &Console) -> Res
         }
     }
 
-    // `Gone` means that the host has no process of the job. A reply that confirms no end makes the job inconclusive,
-    // which delays its next survey.
+    // `Gone` means that the host has no process of the job. Any reply but `Gone` or `Ended` is inconclusive, which
+    // delays the job's next survey.
     for ActionReply { id, outcome, .. } in session.perform_job_action(Action::Check, requests, &snapshot, false) {
         if outcome != Ok(Outcome::Gone) {
             report.stopped.remove(&id);

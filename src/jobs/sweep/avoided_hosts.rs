@@ -94,7 +94,7 @@ impl AvoidedHosts {
         self.entries().filter(|(_, entry)| entry.state.is_recent(wall_clock())).map(|(host, _)| host).collect()
     }
 
-    /// The hosts whose pause has not ended, each with a `NextStep::Avoid` for the rest of it, and the cause.
+    /// The hosts that are not yet due to be asked again, each with a `NextStep::Avoid` until then, and the cause.
     pub fn current(&self) -> Vec<(NodeId, NextStep, String)> {
         self.entries().filter_map(|(host, entry)| Some((host, entry.state.step(wall_clock())?, entry.cause))).collect()
     }
