@@ -241,8 +241,8 @@ impl ReservationRequester {
         self.waiter.build_claim(clock::now(), host.id, acceptable_gpus)
     }
 
-    /// Sends `claim` through the local daemon. Returns `None` if there is no answer yet, or after an error, which is
-    /// kept in `connection_error`.
+    /// Sends `claim` through the local daemon. Returns `None` if there is no answer yet. An error is kept in
+    /// `connection_error` and also gives `None`, unless it shows that the daemon has no reservations.
     pub(super) fn send_claim(
         &mut self,
         client: &mut Client,

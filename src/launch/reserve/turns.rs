@@ -33,8 +33,8 @@ const RECONNECT_DELAY_MIN: Duration = Duration::from_secs(1);
 const RECONNECT_DELAY_MAX: Duration = Duration::from_secs(16);
 
 impl ReservationRequester {
-    /// Notes that the request skips an eligible host on which it has failed. Another request of the same shape might be
-    /// able to use that host, so after `HOST_AVOIDANCE_TIMEOUT` this one stops blocking it.
+    /// Notes that the request has failed on a host that is still eligible. Later requests of the same shape might be
+    /// able to use that host, so after `HOST_AVOIDANCE_TIMEOUT` they stop waiting behind this one.
     pub(super) fn record_avoided_host(&mut self) {
         self.avoiding_hosts_since.get_or_insert_with(clock::now);
     }
