@@ -56,8 +56,12 @@ pub fn print_repeatedly(
     }
 }
 
-/// Replaces the file at `path` atomically whenever the result changes. The file is left alone if the output is empty,
-/// or if a single query finds too few hosts and `has_minimum` is set (`--min`, or `--strict` with `-n`).
+/// Writes the result to `path` atomically: once, or with an `interval` (`--watch`) whenever it changes. Empty output
+/// leaves the file alone.
+///
+/// Without `--watch`, the file is also left alone if too few hosts are found and `has_minimum` is set (`--min`, or
+/// `--strict` with `-n`). With `--watch`, such a result is reported but still written, because the file would otherwise
+/// keep listing hosts that have stopped matching.
 pub fn write_to_file(
     mut render: impl FnMut() -> Result<RenderedOutput, Failure>,
     interval: Option<Duration>,

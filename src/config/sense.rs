@@ -1,4 +1,7 @@
-//! The `[host]` and `[sense]` settings that control which metrics a host reports.
+//! The `[sense]` and `[history]` settings, which control what a host measures and records, and the console policy of
+//! `[host]`.
+//!
+//! `table!` defines a struct and wraps each field's type in `Option`, which is `None` if the key is not set.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -183,6 +183,8 @@ pub fn add_warnings(mut warnings: Vec<HealthCheckResult>, facts: &mut HostFacts,
     let results = results_in_facts(facts);
     warnings.retain(|warning| results.iter().all(|result| result.name_and_message().0 != warning.name_and_message().0));
 
+    // Try ever shorter lists until one fits. For two warnings, these are `[a: text, b: text]`, `[a: text, b]`,
+    // `[a, b]`, `[a, others: omitted]` and `[a]`. If none fits, `facts` stays unchanged.
     let mut omission = None;
     while !warnings.is_empty() {
         let mut extended = facts.clone();
@@ -190,8 +192,8 @@ pub fn add_warnings(mut warnings: Vec<HealthCheckResult>, facts: &mut HostFacts,
             &[results.as_slice(), warnings.as_slice(), omission.as_slice()].concat(),
             &mut extended,
         );
-        // The warnings fit if `trim_metadata` reports no dropped fact. It does not count the CPU description and the
-        // disk percentage, which may give way to warnings.
+        // `trim_metadata` drops facts until the metadata fits, and returns how many it dropped. That count omits the
+        // CPU description and the disk percentage, so the warnings may displace those two but no other fact.
         if extended.trim_metadata(metadata_len_max) == 0 {
             *facts = extended;
             return;

@@ -61,7 +61,8 @@ pub enum Verdict {
 /// A message between daemons, encrypted and authenticated for a known session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// Dissemination, first hop: the sender's own records, which the receiver forwards to its group.
+    /// Dissemination, first hop: records that the receiver forwards to its group. They are the sender's own, except
+    /// that a host retracts its suspicion of another by sending the suspect's report.
     Handover {
         /// The length of the id prefix that defines a group. With 48, each host is its own group.
         bits: u8,

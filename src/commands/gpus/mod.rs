@@ -20,7 +20,8 @@ use args::GpusArgs;
 /// Prints the GPUs of the selected hosts.
 pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
     let choose = &args.choose;
-    // Without --free, --gpu selects rows only, so that busy and failed cards of that kind are listed too.
+    // `--gpu` always selects the rows below. As a host filter it requires free GPUs, so it is passed to the query only
+    // with `--free`. Without `--free`, busy and failed GPUs of that kind are listed too.
     let gpu = if args.free { choose.gpu.clone() } else { None };
     let host_filters = ChooseArgs { gpu, ..choose.clone() };
     let query = HostQuery::from_args(&host_filters, &args.client, console)?;
@@ -36,6 +37,8 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
     for unknown in patterns.iter().filter(|pattern| !table.hosts.iter().any(|host| pattern.matches(host))) {
         console.warn(format_args!("no host matches '{unknown}'"));
     }
+    // Take the eligible hosts, best first, and then the unavailable ones that match the filters. That order is kept
+    // only if an option asks for a ranking.
     let mut hosts = [ranking.best(usize::MAX), query.unavailable_hosts(&ranking, &table)].concat();
     hosts.retain(|host| patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(host)));
     if !(choose.cpu || choose.mem || choose.random || choose.policy.is_some()) {
@@ -48,6 +51,7 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
             choose.gpu.as_ref().is_none_or(|request| request.matches_hardware(gpu) == Some(true))
         });
         host_rows.retain(|row| !args.free || row.state == GpuState::Free);
+        // Skip a host that has fewer matching GPUs than `--gpu` asks for. With `--free`, only free GPUs count.
         if host_rows.len() >= choose.gpu.as_ref().map_or(1, |request| request.count) {
             rows.extend(host_rows);
             if let Some(omitted) = Gpus::omitted_gpus_message(host) {

@@ -119,7 +119,8 @@ impl SshArgs {
         ChooseArgs { pool: pool.or_else(|| self.choose.pool.clone()), ..self.choose.clone() }
     }
 
-    /// Whether the user has named the host, and no reservation of GPUs checks the filters.
+    /// Whether the host filters have no effect, because `--host` or `--back` names the host. The exception is `--gpu`
+    /// without `--print`: it reserves GPUs, and the reservation checks the filters even on a named host.
     pub(crate) fn ignores_filters(&self) -> bool {
         (self.host.is_some() || self.back) && (self.choose.gpu.is_none() || self.print)
     }

@@ -301,7 +301,8 @@ pub(super) fn serve(
     let max_wait = super::notify::watchdog_timeout().map(|limit| limit / WAKEUPS_PER_WATCHDOG_TIMEOUT);
 
     loop {
-        // Checked after the waker was cleared and before the next wait, so that no wake-up is lost.
+        // A stop request sets `stop` and then signals the waker, which `take_events` clears further down in this loop.
+        // `stop` is checked between that and the next wait, so that a request is seen even if its wake-up was cleared.
         if stop.load(Ordering::Acquire) {
             handler.shutdown();
             return;

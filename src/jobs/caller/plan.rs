@@ -196,8 +196,9 @@ impl JobPlan {
             spec.lost_after = NEVER_LOST;
         }
 
-        // A detached job repeats the notice in its log, unless it logs in to another account. The submission checked
-        // only one host, and may not have printed it.
+        // A detached job gets the minimal-environment notice in its log, unless it is known to log in to another
+        // account. The submission checked only one host, and may not have printed the notice. A job on one host carries
+        // it in `spec.log_warning`; for a job on several hosts, the caller collects each `log_notice`.
         let log_notice = restriction
             .as_ref()
             .filter(|restriction| restriction.is_temporary || restriction.account == LoginAccount::Own)
@@ -206,15 +207,18 @@ impl JobPlan {
             *name = Some(host.name.clone());
             spec.log_warning.clone_from(&log_notice);
             // Without ssh, a queued job may be unable to get its submitter's limits, priority or groups. `parts` names
-            // those that it inherits from the queue instead.
+            // those that it inherits from the queue instead. This overwrites no notice, because only a job that starts
+            // through ssh has a `restriction`.
             if let (Transport::Local(_), Some(parts)) = (&transport, &self.context.local_shortfall) {
                 spec.log_warning = Some(format!("the job got these from the shell that started your queue: {parts}"));
             }
         }
 
+        // Whether or not it is logged, the notice is also printed: normally at once, unless the user has already been
+        // told. If `ssh -G` has failed, it is deferred to `start_messages`, which are printed when the job starts.
         let mut start_messages = Vec::new();
         match restriction {
-            // Print the notice only if the job starts. The login will probably fail, with a better message.
+            // Defer it, because the login will probably fail too, with a better message.
             Some(restriction) if restriction.account == LoginAccount::UnknownToSsh => {
                 start_messages.push(restriction.notice())
             }

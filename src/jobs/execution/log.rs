@@ -124,6 +124,8 @@ pub(super) fn mark_gap_persistently() {
     let is_removed =
         |error: &io::Error| error.kind() == ErrorKind::StaleNetworkFileHandle && kerberos::describe_expiry().is_none();
     let can_recover = |log: &File| log.metadata().map_or_else(|error| !is_removed(&error), |log| log.is_file());
+    // `retry_write` repeats the closure only after an `Err`. To give up on a log that cannot recover, the closure
+    // therefore turns the error into `Ok`.
     let _ = records::retry_write(|| {
         mark_gap()
             .and_then(|()| sync())

@@ -260,12 +260,15 @@ struct Supervisor {
     spec: JobSpec,
     /// The job's first process.
     pid: Pid,
+    /// The job's entry among the user's recent jobs on this host, by which repeated failures are counted. It gets the
+    /// command's result only if the job was not already being stopped.
     recent_job: Option<RecentJob>,
     descendants: Descendants,
     usage: UsageMonitor,
     oom_watch: OomWatch,
     intervention: Option<Intervention>,
     is_host_out_of_memory: bool,
+    /// Whether a container's client, such as `docker`, had to be killed, so that its container may still be running.
     may_leave_container: bool,
     /// A worker's `--retire` command, which runs before the worker is signalled if it is stopped gracefully.
     retire: Option<Command>,
@@ -466,6 +469,8 @@ impl Supervisor {
             job_pipe::await_gpu_release(GPU_RELEASE_TIMEOUT);
         }
 
+        // Only a rank sends its usage, because the caller adds up the ranks' usage for the record of a detached job on
+        // several hosts. The supervisor of a detached job on one host records the usage itself.
         let is_rank = matches!(self.spec.role, JobRole::Rank { .. });
         if let Some(usage) = self.job_report()
             && is_rank

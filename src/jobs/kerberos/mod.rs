@@ -19,7 +19,10 @@ use crate::os::kerberos::KerberosTicket;
 
 static OWN_COPY: OnceLock<TicketCopy> = OnceLock::new();
 
-/// Gives `owner` a copy of `ticket`, unless its copy lasts longer. Returns false if the settings forbid copies.
+/// Gives `owner` a copy of `ticket`, unless its copy lasts longer.
+///
+/// `Ok(false)` means that the settings forbid copies. `Ok(true)` means that they allow copies, but not that one was
+/// written: the existing copy may have been kept, or destroyed because the owner has ended.
 pub(super) fn keep_ticket(ticket: &KerberosTicket, owner: &HostProcess) -> io::Result<bool> {
     if !is_copying_allowed()? {
         return Ok(false);

@@ -13,16 +13,21 @@ const PYTHON_LAUNCHERS: [&str; 5] = ["python", "uv", "torchrun", "accelerate", "
 /// `python3 runs/train_07.py --lr=0.1` gives `train_.py`.
 #[must_use]
 pub fn program(command: &[String]) -> String {
-    // The argument of `sh -c` is a command line too.
+    // Split the arguments into words, because the argument of `sh -c` is a command line too. Words with `=`, such as
+    // `--lr=0.1` or `SEED=3`, are dropped.
     let words = command.iter().flat_map(|argument| argument.split([' ', '\t', '\n', ';', '&', '|', '\'', '"']));
     let words: Vec<String> = words.filter(|word| !word.is_empty() && !word.contains('=')).map(str::to_owned).collect();
 
+    // Skip everything before the first Python launcher, if there is one: `sh -c 'cd run7 && python -m lab.train'` gives
+    // `lab.train`. A `-m` after the script is the script's own option, so `python fit.py -m fast` gives `fit.py`.
     let python = words.iter().position(|word| PYTHON_LAUNCHERS.contains(&program_name(word)));
     let words = &words[python.unwrap_or(0)..];
     let script = words.iter().position(|word| is_script(word));
     let module = python.and_then(|_| find_module(&words[..script.unwrap_or(words.len())]));
 
-    // With a module, the script counts too, because the module may run it or read it as its configuration.
+    // With a module, the script counts too, because the module may run it or read it as its configuration:
+    // `python -m pdb fit.py` gives `pdbfit.py`. With no module and no script, the first word that is not an
+    // interpreter, a wrapper or one of their options counts: `nice ./sim2 10` gives `sim`.
     let file = if module.is_some() { script } else { script.or_else(|| script_position::find(words)) };
     let file_name = file.and_then(|index| words[index].rsplit('/').next());
     module.into_iter().chain(file_name).flat_map(str::chars).filter(|character| !character.is_ascii_digit()).collect()

@@ -1,4 +1,5 @@
-//! Randomised round-robin peer selection, which covers every member without favouring any.
+//! Chooses the peer for a repair request. Most requests go to one of our relays, which keeps the set of active peers
+//! small. The others, and all requests if the cluster uses no relays, go round a shuffled list of the live members.
 
 use crate::model::{NodeId, SeededRng};
 

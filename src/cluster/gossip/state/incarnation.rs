@@ -54,11 +54,12 @@ impl IncarnationClock {
         incarnation > self.max_incarnation(now).saturating_add(INCARNATION_LIMIT_MARGIN.as_secs())
     }
 
-    /// Handles a clock jump, and returns the new time if the host may use it as its incarnation. It may not after a
-    /// jump of more than half a year forward from a clock that was set: if the new time is wrong, that incarnation
+    /// Handles a clock jump, and returns the new time for the host to use as its lowest incarnation. Returns `None` if
+    /// the clock was set and has jumped forward by more than half a year: if the new time is wrong, that incarnation
     /// could exceed the peers' limit.
     ///
-    /// A backward jump never lowers the limit, since the old time may have been right.
+    /// In either case, the later of the old and the new time is stored. A backward jump thus returns the new time but
+    /// keeps the old one, which may have been right, so that `max_incarnation` does not fall.
     pub fn handle_clock_jump(&mut self, now: Timestamp, wall_clock_seconds: u64) -> Option<u64> {
         let plausible_limit = self.wall_clock_seconds(now).saturating_add(CLOCK_SKEW_MAX.as_secs() / 2);
         let is_plausible = !self.is_wall_clock_set(now) || wall_clock_seconds <= plausible_limit;

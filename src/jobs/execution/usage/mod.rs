@@ -88,8 +88,13 @@ impl UsageMonitor {
             || !sample::large_processes(&self.tree.running_processes()).is_empty()
     }
 
-    /// Reads the cheap counters in every round, and measures the memory only when `Pace` allows it. The pause after a
-    /// round is 1,000 times its CPU time, not counting that measurement, and at least a second.
+    /// Samples the job in rounds. The cheap and the costly work are paced separately, each by its own CPU time.
+    ///
+    /// Every round reads the cheap counters, and then sleeps for 1,000 times the CPU time that this took, but at least
+    /// a second. A reading of 3 ms is followed by a sleep of 3 s.
+    ///
+    /// A round also measures the memory, which is costly, if the pause that `Pace` sets has passed since the last
+    /// measurement. Measuring lengthens only that pause and not the sleep, so that the counters are still read often.
     fn keep_sampling(&self, ticket: Option<&ReservationTicket>) {
         let mut excess = ExcessCheck::new(self.reserved, clock::now());
         thread::sleep(SAMPLE_INTERVAL_MIN);

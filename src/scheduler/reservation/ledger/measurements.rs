@@ -102,8 +102,11 @@ impl Measurements {
         if self.has_recent_gpu_sample(now) { self.idle_gpu_mask | released_gpu_mask } else { ALL_GPUS_MASK }
     }
 
-    /// The GPUs that are not occupied by unreserved work. Only a sample taken from `restored_at` on can show such work,
-    /// because until then jobs may still be restoring their reservations.
+    /// The GPUs that are not occupied by unreserved work: those that are idle, reserved or recently released.
+    ///
+    /// `restored_at` ends the grace period after the daemon's start, in which running jobs restore their reservations.
+    /// An earlier sample could mistake such a job for unreserved work, so all installed GPUs count as usable until
+    /// there is a sample from that time or later.
     pub fn usable_gpu_mask(&self, reserved_gpu_mask: u32, restored_at: Timestamp) -> u32 {
         let Some(sampled_at) = self.gpus_sampled_at.filter(|at| *at >= restored_at) else {
             return self.installed_gpu_mask;
@@ -114,6 +117,8 @@ impl Measurements {
 
     /// The CPUs that are not occupied by unreserved work.
     pub fn usable_cpus(&self) -> u32 {
+        // The cast truncates, so adding 0.25 first rounds up from `BUSY_CPU_LOAD_MIN`: an unreserved load of 2.7
+        // takes two CPUs, and 2.8 takes three. The cast turns a negative value into zero.
         let busy_cpus = self.host.load - self.reserved_load_at_sample + (1.0 - BUSY_CPU_LOAD_MIN);
         u32::from(self.host.cores).saturating_sub(busy_cpus as u32)
     }
