@@ -68,7 +68,7 @@ fn prepare_names_the_hosts_that_it_skips() {
 
 #[test]
 fn prepare_names_hosts_whose_labels_are_unknown() {
-    let outcome = run(&department::restarted_daemon(), "ssh-config prepare --where room==b12 --cores 999");
+    let outcome = run(&department::restarted_daemon(), "ssh-config prepare --where room==b12 --where cores>999");
     assert!(line_with(&outcome.stderr, "skipped hosts that are down").contains("oak"), "{outcome:?}");
 }
 
