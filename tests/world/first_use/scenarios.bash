@@ -462,13 +462,14 @@ tunnel_address() {
     omits 100.64.0.7 cat "$LAB_DIR/stdout.log"
 }
 
+has_peer() { exits 0 peermon query --all --count && stdout_has '^2$'; }
+
 gossip_port_is_recognised() {
     exits 0 peermon daemon -p 1288 --detach
     exits 2 peermon daemon -p 1300
     stderr_has '^hint: .* -l 1982; .* -f FILE$'
     grep -o '127.0.0.1:[0-9]*' "$LAB_DIR/stderr.log" >seeds
     exits 0 peermon daemon -p 1300 -l 1982 -f seeds --detach
-    has_peer() { exits 0 peermon query --all --count && stdout_has '^2$'; }
     eventually has_peer
 
     exits 3 peermon query -p 1288
