@@ -197,8 +197,9 @@ first_job_outlasts_dead_name_server() {
 silent_dns_costs_one_wait() {
     start_desktop_network
     add_host 5 0
-    on 5 peermon drain --reason repairs
     eventually has_hosts 1 --all --where 'name == node5'
+    on 5 peermon drain --reason repairs
+    eventually has_hosts 3
     install -m 666 /dev/null /tmp/lookups
     begin silent
     submit_spread 20
