@@ -24,7 +24,7 @@ struct Chart<'a> {
 
 /// The plotted data of a simulated or measured run. See [`SimulationResults`] for the fields.
 #[derive(Clone, Copy, Debug)]
-#[allow(missing_docs, reason = "documented in Findings")]
+#[allow(missing_docs, reason = "documented in SimulationResults")]
 pub struct PlottedRun<'a> {
     /// The legend label.
     pub name: &'a str,

@@ -53,9 +53,9 @@ pub(crate) struct Transport {
     pub is_address_scan_due: bool,
     /// The messages of the job list protocol that arrived in this iteration of the core thread.
     pub job_list_messages: Vec<(NodeId, JobListMessage)>,
-    /// A peer that reached this host while it had no address to advertise. Only the first such peer triggers an address
-    /// scan, but each later one replaces it here. The scan uses the route to this peer to choose an address.
-    first_peer_address: Option<SocketAddr>,
+    /// The latest peer that reached this host while it had no address to advertise. An address scan uses the route to
+    /// this peer to choose an address.
+    latest_peer_address: Option<SocketAddr>,
     /// When a valid datagram addressed to this host last arrived over IPv4 and over IPv6.
     last_received: [Option<Timestamp>; 2],
     /// Time of the last address change.
@@ -80,7 +80,7 @@ impl Transport {
             is_sample_due: false,
             is_address_scan_due: false,
             job_list_messages: Vec::new(),
-            first_peer_address: None,
+            latest_peer_address: None,
             last_received: [None; 2],
             address_changed_at: now,
             history_message_sender,
@@ -128,7 +128,8 @@ impl Transport {
                     // Messaging is disabled while this host has no address to advertise. The first peer to reach it
                     // triggers an address scan, because the route back to that peer reveals a usable local address.
                     (ReceiveOutcome::Accepted | ReceiveOutcome::Hello, true) => {
-                        self.is_address_scan_due |= self.first_peer_address.replace(from).is_none();
+                        self.is_address_scan_due |= self.latest_peer_address.is_none();
+                        self.latest_peer_address = Some(from);
                     }
                     (ReceiveOutcome::Accepted, false) => {
                         self.last_received[family_index(Family::from_address(from.ip()))] = Some(now)
@@ -204,7 +205,7 @@ impl Transport {
     pub fn peer_activity(&self) -> PeerActivity {
         let [v4, v6] = self.last_received;
         let mut known_peers = self.membership.node().peer_addresses(KNOWN_PEERS_MAX);
-        known_peers.extend(self.first_peer_address);
+        known_peers.extend(self.latest_peer_address);
         known_peers.retain(|peer| is_advertisable(peer.ip()));
         PeerActivity { known_peers, last_received_v4: v4, last_received_v6: v6 }
     }

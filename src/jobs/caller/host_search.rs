@@ -116,7 +116,7 @@ pub(crate) struct HostSearch<'a> {
     placements: Placements,
     /// The exit code for each host that is excluded for good.
     exit_codes: BTreeMap<NodeId, i32>,
-    /// This machine, once so many logins have failed that the job may run only here, where it needs no ssh.
+    /// Set to this machine after too many failed logins. The job may then run only here, where it needs no ssh.
     only_host: Option<NodeId>,
 }
 

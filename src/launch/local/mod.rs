@@ -72,7 +72,7 @@ impl LocalHost {
         }
     }
 
-    /// A collector is a daemon that takes no work. If the queried daemon is one, returns the host of an ordinary daemon
+    /// A collector is a daemon that accepts no jobs. If the queried daemon is one, returns the host of an ordinary daemon
     /// on this machine, which logins then treat as the local host.
     fn find_worker_beside_collector(&self, table: &HostTable, query: &HostQuery) -> Option<NodeId> {
         let collector = table.hosts.iter().find(|host| host.id == table.own && host.collector)?;

@@ -132,7 +132,8 @@ impl ReservationRequester {
             self.wait_reason = is_starting.then_some(WaitReason::Starting);
             let _ = self.report_waiting(&mut client).and_then(|_| client.dequeue(&[self.job.id]));
         }
-        (self.is_registered, self.wait_reason) = (false, None);
+        self.is_registered = false;
+        self.wait_reason = None;
     }
 
     /// Subscribes first, so that no change after the returned position is missed.

@@ -43,7 +43,8 @@ impl Waves {
     }
 
     pub fn record_command_success(&mut self) {
-        (self.failed_waves, self.next_wave_time) = (0, None);
+        self.failed_waves = 0;
+        self.next_wave_time = None;
     }
 }
 

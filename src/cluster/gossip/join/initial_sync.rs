@@ -29,6 +29,9 @@ const ROUNDS_MAX: u8 = 20;
 const PEERS_PER_ROUND: usize = 3;
 const MATCHING_DIGESTS_REQUIRED: u8 = 3;
 
+/// The most metadata requests that are all sent to one peer.
+const UNDISTRIBUTED_REQUESTS_MAX: usize = 3;
+
 /// Delay between our metadata and the request that follows it. A request that overtook the metadata would get only the
 /// small response allowed for non-members.
 const REQUEST_DELAY: Duration = Duration::from_millis(5);
@@ -224,8 +227,7 @@ impl InitialSync {
         requests: Vec<Message>,
         out: &mut Effects,
     ) {
-        // The constant serves only as the number three here; agreements play no part.
-        let should_distribute = requests.len() > MATCHING_DIGESTS_REQUIRED as usize;
+        let should_distribute = requests.len() > UNDISTRIBUTED_REQUESTS_MAX;
         // After a partition, `responder` may be the only peer that has the missing metadata records.
         let responder_index = rng.number_below(requests.len());
 

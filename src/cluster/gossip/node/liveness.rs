@@ -195,7 +195,7 @@ impl Node {
     /// Signs `accuser`'s suspicions again with this host's key, if this host is a close ring successor of the suspect.
     ///
     /// `accuser` signed them with the key of its previous session, so a host that missed one would reject it as forged.
-    /// A suspicion that has taken effect is renewed whoever raised it. One that is still in its *grace period*, in
+    /// A suspicion that has taken effect is renewed for any accuser. One that is still in its *grace period*, in
     /// which the suspect stays available and can refute it, is renewed only if `accuser` is a close successor too. A
     /// dead host needs no suspicion.
     pub(super) fn renew_suspicions_by(&mut self, now: Timestamp, accuser: NodeId) {

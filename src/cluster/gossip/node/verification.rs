@@ -29,8 +29,8 @@ impl Node {
             return;
         }
 
-        // Except while this host is joining, an address may vouch for only so many hosts per period. This limits the
-        // hosts that a member can invent.
+        // Except while this host is joining, each address has a quota of hosts that it may vouch for per minute. This
+        // limits the hosts that a member can invent.
         let is_within_quota = self.with_components(now, |components, cx, _| {
             components.host_verifier.try_consume_confirmation_quota(cx, confirming_peer)
         });

@@ -47,6 +47,9 @@ const LIVE_HOSTS_PER_ALLOWED_CONFIRMATION: usize = 8;
 const CONFIRMATION_QUOTA_MIN: usize = 8;
 const CONFIRMATION_QUOTA_PERIOD: Duration = Duration::from_secs(60);
 
+/// Expired quotas are dropped once this many members have a quota.
+const QUOTA_CLEANUP_THRESHOLD: usize = 256;
+
 /// Maximum remembered digest comparisons.
 const DIGEST_COMPARISONS_MAX: usize = 256;
 
@@ -220,8 +223,7 @@ impl HostVerifier {
             return true;
         }
 
-        // Drop expired quotas once there are many. The limit for comparisons serves only as a convenient size.
-        if self.confirmation_quotas.len() >= DIGEST_COMPARISONS_MAX {
+        if self.confirmation_quotas.len() >= QUOTA_CLEANUP_THRESHOLD {
             self.confirmation_quotas.retain(|_, (period_start, _)| !is_expired(*period_start));
         }
 
