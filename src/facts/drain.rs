@@ -1,8 +1,7 @@
 //! A host's *drain*, during which it gets no new work: who requested it, why, since when and until when.
 //!
-//! The start is sent relative to the host's boot, so clocks need not agree. Older peers read only the first of two
-//! facts, and discard it if its reason is not ASCII. The second fact, which they relay without reading, adds the
-//! original reason, the expiry and a start before the boot.
+//! The start is relative to the host's boot, so clocks need not agree. A drain takes two facts. Older peers read only
+//! the first, whose reason must be ASCII. The second adds the original reason, the expiry and a start before the boot.
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};

@@ -1,7 +1,7 @@
 //! Swap use and the free space in `/tmp` and the directories of `sense.paths`, as two facts in the host metadata.
 //!
-//! The first has each size as one byte on a logarithmic scale, and is broadcast when a value doubles or halves. The
-//! second fact has the precise free space, which older versions do not read.
+//! The first fact has one logarithmic byte per size, and is broadcast when a size doubles or halves. The second fact
+//! has the precise free space. Older versions read only the first.
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};

@@ -43,7 +43,7 @@ const HELLO_RATE: Rate = Rate { burst: 4, refill_interval: Duration::from_secs(5
 /// Maximum sessions whose rejected counters are tracked. An attack on more at once cannot be countered anyway.
 const REJECTED_SESSIONS_MAX: usize = 1_024;
 
-/// This many consecutive repeated counters cannot be network duplicates, each of which follows an accepted original.
+/// This many rejections in a row rule out network duplicates, which each follow an accepted original.
 const CONSECUTIVE_DUPLICATES_MAX: u32 = 2;
 
 /// Minimum time between notices to a session's owner.

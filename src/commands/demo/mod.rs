@@ -90,8 +90,8 @@ pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
 
 /// Returns true if a signal ends the wait.
 fn wait_for_refresh(fleet: &mut DemoFleet, shutdown: &ShutdownSignal, started: Instant) -> Result<bool, FleetError> {
-    // A daemon's first measurement of processes is short, and needs the simulated CPU counters to advance in small
-    // steps. Every daemon has made it by this time, so one step per refresh is enough.
+    // The simulated CPU counters advance in small steps only at first, because a daemon's first measurement of
+    // processes is short. Later, one step per refresh is enough.
     if started.elapsed() > CONVERGENCE_TIMEOUT {
         return Ok(shutdown.wait_for_signal(REFRESH_INTERVAL));
     }

@@ -93,8 +93,8 @@ fn describe_risk(hosts: &[&HostView], own_address: IpAddr, interfaces: &[LocalAd
     advertised.or_else(|| Some(format!("this host also has the interface {}", local?.interface)))
 }
 
-/// Subnets that contain the hosts, with the longest prefix from /24 to /16 that needs the fewest subnets. For example,
-/// 10.0.0.5 and 10.0.1.5 give 10.0.0.0/23. Open MPI does not compare the real netmasks.
+/// The fewest subnets of one size, /16 to /24, that contain the hosts. The smallest size wins ties: 10.0.0.5 and
+/// 10.0.1.5 give 10.0.0.0/23. Open MPI does not compare the real netmasks.
 fn covering_subnets(hosts: &[&HostView]) -> String {
     let subnets = |length| -> BTreeSet<IpNet> {
         hosts.iter().flat_map(|host| IpNet::new(host.address, length)).map(|subnet| subnet.trunc()).collect()

@@ -344,8 +344,8 @@ impl RequestHandler {
             return Reply::Refused("no candidates".to_owned());
         };
 
-        // Record the placement under an alias. A process may report placements only once per second, and the client
-        // needs that report if it ends up using another host.
+        // The alias has its own limit of one report per second. The client can therefore still report a placement if it
+        // ends up using another host.
         match self.record_job_placements(now, client.alias(), &[Placement { id, count: 1 }]) {
             Reply::Placed => Reply::PlacedOn(id),
             refusal => refusal,

@@ -3,8 +3,8 @@
 //! The core thread sends a sample of the host table for each 5 s *step*. With each sample, the store also
 //! handles *backfill*: the messages with which daemons fetch the history that they missed from their peers.
 //!
-//! The `Recorder` decides what to write to the current file, the previous one, and one that was set aside because its
-//! date did not fit the clock.
+//! The `Recorder` decides what to write. There are three files: current, previous, and one set aside because its date
+//! did not fit the clock.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};

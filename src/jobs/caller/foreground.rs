@@ -106,8 +106,9 @@ pub(crate) fn run(
         matches!(outcome, JobOutcome::Detached)
             || matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_) | JobEnd::TimeLimit))
     });
-    // Return the grants (the hosts' reservations for this job), unless the supervisor is sure to have taken them over.
-    // An older supervisor never takes over one without GPUs, but detached jobs always have a newer supervisor.
+    // Release the job's grants (reservations), unless its supervisor is sure to have taken them over. That is sure only
+    // if the command ran on a single host and this process got no signal. The job must also have GPUs or be detached,
+    // because older supervisors take over only grants with GPUs, and never run detached jobs.
     let may_have_unheld_grant = plan.request.resources.gpus == 0 && plan.spec.detachment.is_none();
     if plan.request.hosts > 1 || !has_command_run || may_have_unheld_grant || is_signalled {
         search.requester.release(search.launcher.query(), |_| true);
@@ -242,8 +243,7 @@ pub(super) fn wait_for_job(
         JobNotice::Warning(text) if !has_started && placed_job.is_repeated(&text) => {}
         JobNotice::HeartbeatOverdue => match monitor.host_liveness(host.id, chosen_at) {
             Liveness::Up => has_warned = false,
-            // A running job only gets a warning, because it survives if the host is merely cut off. `abandon_login` has
-            // no effect once the command may have started.
+            // A running job only gets a warning, because it survives if the host is merely cut off.
             Liveness::Down if has_started && !has_warned => {
                 has_warned = true;
                 terminal::run_with_raw_mode_off(|| {
@@ -253,6 +253,7 @@ pub(super) fn wait_for_job(
                     ));
                 });
             }
+            // This has no effect once the command may have started.
             Liveness::Down => handle.abandon_login(),
             Liveness::Rebooted => handle.report_reboot(),
         },

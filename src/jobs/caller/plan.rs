@@ -1,7 +1,9 @@
-//! Turns the user's request (`JobPlan`) into a job for one chosen host (`PlacedJob`). This decides how much of the
-//! environment the job gets, which reservation it takes over, and whether it starts through ssh.
+//! Turns the user's request (`JobPlan`) into a job for one chosen host (`PlacedJob`). This decides how
+//! much of the environment the job gets, which reservation it takes over, and whether it starts through ssh.
 //!
-//! A *sweep* is a series of similar jobs, such as a loop of submissions.
+//! The environment can hold secrets. By default, a login to another account or to an untrusted host name therefore gets
+//! only a minimal one, and the user gets a *notice*. A *sweep*, which is a series of similar jobs, can share its
+//! warnings so that they are not repeated for each job.
 
 use std::ffi::OsString;
 use std::net::TcpListener;
@@ -83,7 +85,7 @@ struct EnvRestriction {
 }
 
 impl EnvRestriction {
-    /// The environment can hold secrets, so by default it goes only to the user's own account on a trusted host.
+    /// `None` for the user's own account on a trusted host.
     fn of(ssh: &mut SshConnection) -> Option<Self> {
         let account = ssh.account();
         if let Some(reason) = account.problem() {
@@ -196,9 +198,9 @@ impl JobPlan {
             spec.lost_after = NEVER_LOST;
         }
 
-        // A detached job gets the minimal-environment notice in its log, unless it is known to log in to another
-        // account. The submission checked only one host, and may not have printed the notice. A job on one host carries
-        // it in `spec.log_warning`; for a job on several hosts, the caller collects each `log_notice`.
+        // A detached job also logs the notice, because its submission may have checked another host. A login that is
+        // known to use another account is exempt. A job on several hosts logs `log_notice`, and any other
+        // `spec.log_warning`.
         let log_notice = restriction
             .as_ref()
             .filter(|restriction| restriction.is_temporary || restriction.account == LoginAccount::Own)
@@ -214,11 +216,10 @@ impl JobPlan {
             }
         }
 
-        // Whether or not it is logged, the notice is also printed: normally at once, unless the user has already been
-        // told. If `ssh -G` has failed, it is deferred to `start_messages`, which are printed when the job starts.
         let mut start_messages = Vec::new();
         match restriction {
-            // Defer it, because the login will probably fail too, with a better message.
+            // If `ssh -G` has failed, print the notice only when the job starts. The login will probably fail too, with
+            // a better message.
             Some(restriction) if restriction.account == LoginAccount::UnknownToSsh => {
                 start_messages.push(restriction.notice())
             }

@@ -5,9 +5,13 @@
 //! process finds a host like a foreground `run`, but records the start before it permits it. The target's supervisor
 //! then owns the job. A job on several hosts remains with the launch process, its coordinator.
 //!
-//! A job that no host can start is *delayed* until a `recheck` passes. A job is *stalled* if it needs its user, as when
-//! its logins were refused or its runner has died. This file reports and resumes stalled jobs for the job commands.
-//! `scheduler::dispatch` makes the decisions, and the `runner_log` and each job's [`story`] record them.
+//! A job that no host can start is *delayed* until a `recheck` passes. `scheduler::dispatch` makes the decisions, and
+//! the `runner_log` and each job's [`story`] record them.
+//!
+//! This file reports and resumes *stalled* jobs, which need their user: their logins were refused, or their runner has
+//! died. Commands such as `jobs`, `wait` and `logs` call `resume_local_jobs`, which queues them again and starts a
+//! runner. sshd may ban a host that keeps failing to log in, so a refused login is normally repeated only with new
+//! credentials or after a pause, which doubles from 5 minutes to an hour.
 
 mod cancellation;
 mod crontab;
@@ -76,7 +80,7 @@ impl StalledJobs {
             .then(|| format!("{} has rebooted, or the process that starts jobs was ended", self.origin))
     }
 
-    /// Why no host can start the waiting job `id` at present, or why it does not ask some.
+    /// Why no host can start the waiting job `id` at present, or else why it avoids some hosts.
     pub fn delay_cause(&self, id: JobId) -> Option<String> {
         if let Some(cause) = self.delay_causes.get(&id) {
             return Some(cause.clone());
@@ -142,7 +146,7 @@ pub(crate) fn replace_dead_runner(store: &JobStore, last_dead: &mut Option<HostP
     }
 }
 
-/// Whether this host's queue has no stalled job, and would be slow to list.
+/// Whether this host's queue is long, and has a runner and no stalled job. Such a queue needs no resuming.
 pub(crate) fn has_long_running_queue(store: &JobStore) -> bool {
     Queue::of_host(store, &local_hostname()).is_long_and_running()
 }
@@ -210,10 +214,9 @@ fn retry_refused_logins(queue: &Queue, listing: &QueueListing, console: &Console
         return true;
     }
 
-    // Logins are retried when the pause after the latest refusal is over (`pause` is then `None`), or at once if this
-    // session has new credentials. Credentials, which here include the keys of a forwarded agent, are new if no host
-    // has refused them and they have not prompted a retry since the latest refusal. A user at a terminal gets the first
-    // retry without a pause.
+    // `has_changed` means that no host has refused this session's credentials, and that they have not prompted a retry
+    // since the latest refusal. `expire_refusals` returns the rest of the pause, or forgets the refusals if it is over.
+    // A user at a terminal skips the first pause.
     let credentials = Credentials::current(true);
     let is_refused = history.has_refusal_of(&credentials);
     let has_changed = !is_refused && history.record_offer(&credentials);

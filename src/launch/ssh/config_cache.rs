@@ -1,7 +1,7 @@
 //! Remembers the output of `ssh -G`, which would otherwise take a quarter of the time of a job on a reused connection.
 //!
-//! An entry is named after everything that ssh reads, so a changed file applies at once. A configuration that depends on more
-//! than its files is never cached. Writes may fail: ssh is then asked again.
+//! An entry's name is a hash of ssh's arguments and files, so a change applies at once. A configuration that depends on
+//! more than its files is never cached. If an entry cannot be written, ssh is asked again.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};

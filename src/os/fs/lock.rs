@@ -38,8 +38,8 @@ pub fn try_acquire(path: &Path) -> io::Result<Option<Lock>> {
     }
 }
 
-/// Creates and locks a directory, which needs no lock service on NFS. Returns `None` if the work that needs the lock
-/// `is_done`, or if the lock cannot be had in time.
+/// Creates and locks a directory, which needs no lock service on NFS. Returns `None` on error or timeout, or as soon as
+/// `is_done` returns true.
 pub(crate) fn wait_for_directory(path: &Path, timeout: Duration, is_done: impl Fn() -> bool) -> Option<Lock> {
     let deadline = clock::now().after(timeout);
     while !is_done() && clock::now() < deadline {

@@ -77,8 +77,7 @@ pub enum Decision {
     Check,
     /// Stop the launch or check, unless the job has started.
     Stop(StopReason),
-    /// The job's group is delayed until its next check. The runner only reports this, as it does the `Release` that
-    /// follows a passed check.
+    /// The job's group is delayed until its next check. The runner only reports `Delay` and `Release`.
     Delay {
         cause: String,
         pause: Duration,
@@ -252,7 +251,7 @@ impl Dispatcher {
         }
 
         let Obstacle { cause, code, .. } = obstacle.clone();
-        // There is no further pause once every host has rejected the group for 15 minutes. All its jobs then fail.
+        // `None` means that every host has rejected the group for 15 minutes, so all its jobs fail.
         match self.delays.record_obstacle(group, id, obstacle, now) {
             Some(pause) => self.decide(id, Decision::Delay { cause, pause }),
             None => {

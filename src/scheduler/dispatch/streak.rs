@@ -1,8 +1,10 @@
-//! Decides from a user's recent jobs on one host whether that host should *decline* the next. It runs on that host.
+//! Decides whether a host should decline a user's next job, so that a broken host does not fail a whole series of jobs.
+//! `jobs::sweep` calls it on that host, with the user's recent jobs there.
 //!
-//! Three quick failures in a row are a *streak*. They may be the user's own fault, so the host is only *suspected*, and
-//! pauses briefly. A caller may bring *evidence* against the host: similar jobs do better elsewhere. A job that is
-//! admitted with evidence after the pause is a *trial*. If it fails too, the blame is *confirmed*, and the pauses grow.
+//! Suppose that three jobs in a row (a *streak*) each fail on lab3 within a minute. That may be the user's own fault,
+//! so lab3 is only *suspected*, and declines for 75 s. Meanwhile similar jobs keep running on lab4, which the
+//! submitting side reports as *evidence* against lab3. A job that lab3 admits with evidence after the pause is a
+//! *trial*. If the trial fails too, the blame is *confirmed*, and lab3 declines for 3 minutes.
 
 use std::time::Duration;
 

@@ -1,7 +1,6 @@
 //! Marks hosts as verified, after which they are listed and used as peers. A host is verified once it answers a
-//! handshake, or members at two other addresses *vouch* for it (the *confirming peers*). A member vouches by sending
-//! the host's records, or when its hash of the whole table (*digest*) or of the host's id range (*bucket*) matches
-//! ours.
+//! handshake, or members at two other addresses (*confirming peers*) *vouch* for it. A member vouches by sending the
+//! host's records, or a hash that matches ours. A *digest* hashes the whole table, and a *bucket* one range of ids.
 
 use std::net::IpAddr;
 

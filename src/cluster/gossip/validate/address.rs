@@ -1,10 +1,14 @@
-//! Address validation: a host must answer a *hello* (a handshake request) at the address on its metadata. Its reply,
-//! the *welcome*, must come from the *session* on that metadata, which is the encryption identity of one run of its
-//! daemon. Any holder of the cluster key can spoof a source address, so only a round trip is evidence.
+//! Finds out which daemon runs at an address, so that forged metadata cannot replace a live host. Any holder of the
+//! cluster key can spoof a source address, so only a round trip is evidence. We send a *hello*, and the reply, a
+//! *welcome*, names the *session* (one run of a daemon) at that address.
 //!
-//! A metadata record that would replace a known host or session is held until its address responds or times out.
-//! A live owner responds in its own session, which exposes a forged record. The record is then *echoed*: sent to the
-//! owner, which supersedes it with a higher version.
+//! The node calls `defer_if_metadata_conflicts` before it merges a metadata record. Suppose that a record gives the
+//! live host lab3 a new session. The record is held while up to three hellos go to its address, 150 ms apart.
+//!
+//! - If the new session answers, lab3 has restarted. The record is released, and the node merges it.
+//! - If another session answers, the record is dropped. The hosts next to lab3 in id order (its *ring neighbours*)
+//!   also *echo* it: they send it to the responder, so that lab3 can supersede a forgery with a higher version.
+//! - If nothing answers, the record is released too, but its address remains unproven.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -138,7 +142,8 @@ impl AddressValidator {
         }
     }
 
-    /// Validates the unverified hosts at a full address.
+    /// Validates the unverified hosts at an IP address that has its maximum of hosts. Those that answer become
+    /// verified, and so are not evicted for the newcomer.
     fn validate_unverified_hosts(&mut self, cx: &GossipContext, address: IpAddr, out: &mut Effects) {
         if cx.roster.is_address_at_host_limit(address) {
             let hosts_at_address = cx.roster.hosts_at_address(address);

@@ -16,8 +16,8 @@ use crate::model::job::WaitReason;
 use crate::model::reservation::lowest_set_bits;
 use crate::model::{Claim, Timestamp};
 
-/// A *probe* only asks whether the host would grant a request. One that fits withholds its part for this long, so that
-/// its waiter has time to choose this host for setting aside.
+/// A job that needs several hosts may *probe*: it asks which hosts would grant its request, without taking any. A probe
+/// that fits withholds its part for this long, so that its waiter has time to choose this host for setting aside.
 const PROBE_SET_ASIDE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Resources that are free, or a part of them.
@@ -156,8 +156,8 @@ impl ReservationLedger {
             })
         });
 
-        // A request that can start withholds its part. One that cannot does so only if the host is willing, and it has
-        // asked for setting aside or is a probe that fits.
+        // A request that can start always withholds its part. A probe that fits, or a request that has asked for
+        // setting aside, withholds only if `may_set_aside_for` allows it. No other request withholds anything.
         let can_start = wait_reason.is_none() && !request.intent.is_probe;
         let wants_set_aside = request.intent.set_aside || wait_reason.is_none();
         let should_withhold = can_start || wants_set_aside && self.may_set_aside_for(now, request);
