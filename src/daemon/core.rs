@@ -157,8 +157,8 @@ impl CoreThread {
                     }
                     CoreCommand::ListJobs(mut call) => {
                         if let Some(user) = call.user {
-                            // Ask the cache even if the listing has the name, so that the cache has it during a later
-                            // outage of the name service.
+                            // Look up the name even if the listing has it, so that it is cached before any name service
+                            // outage.
                             let cached =
                                 self.reservations.user_name(user).unwrap_or_else(|| format!("user {}", user.0));
                             call.viewer.name.get_or_insert(cached);

@@ -13,8 +13,7 @@ use crate::model::NodeId;
 /// Six changes for each day of a month.
 const RUNS_MAX: usize = 192;
 
-/// When a full list drops a short run, the next run absorbs it if that is this many times longer. Otherwise both become
-/// unknown.
+/// A short run that is dropped joins the next if that is this many times longer. Otherwise both become unknown.
 const NEGLIGIBLE_RUN_RATIO: u64 = 50;
 
 /// The list grows by this many runs at a time.

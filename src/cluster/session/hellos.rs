@@ -20,8 +20,8 @@ const HELLO_REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum outstanding hellos: one with each of four keys to a thousand seeds.
 pub(super) const OUTSTANDING_HELLOS_MAX: usize = 4_096;
 
-/// Maximum received hellos remembered for replay detection. An older replay gets only a reply that is no larger than
-/// itself, for a session that can no longer decrypt it.
+/// Maximum received hellos remembered for replay detection. Replaying an older one is harmless: the reply is no larger,
+/// and its session can no longer decrypt it.
 pub(super) const ANSWERED_HELLOS_MAX: usize = 4_096;
 
 /// The sent and the received hellos.

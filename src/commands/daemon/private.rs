@@ -17,8 +17,8 @@ use crate::os::fs::{atomic_file, nfs};
 
 /// Creates the files that `install.sh --user` would, and tells the user that the daemon is private.
 pub(super) fn prepare(settings: &DaemonSettings, console: &Console) -> Result<(), Failure> {
-    // No key is created if `require_key` is set. False means that the user chose an open network, and true that they
-    // joined one, which a new key would not fit.
+    // Create no key if `require_key` is set: the user has chosen an open network (false), or joined one with its own
+    // key (true).
     let file = SettingsFile::open(&SettingsFileArgs { user: true, file: None })?.parse_and_validate()?;
     let may_create_key = file.gossip.require_key.is_none() && matches!(settings.key, DefaultOrExplicitPath::Default(_));
 

@@ -41,7 +41,7 @@ pub(super) struct SshDrainClient {
     is_private_daemon: bool,
     /// The client port of a deployed network that the user may have forgotten to select.
     port_to_suggest: Option<Port>,
-    /// Unlike ssh, the demo's login passes on the user's terminal, where the remote command would confirm the change too.
+    /// Set in the demo, whose remote command would otherwise see the user's terminal and print a second confirmation.
     should_relay_stderr: bool,
 }
 

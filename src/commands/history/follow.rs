@@ -113,7 +113,7 @@ struct NewEventFilter {
     earliest_new_event_time: i64,
     /// The times of the events in the previous reply, oldest first.
     seen_event_times: BTreeMap<EventContent, Vec<i64>>,
-    /// The last event printed for each host and problem. A daemon that has crashed finds the same changes again.
+    /// The last event printed for each host and problem. A daemon may repeat events after a crash.
     last_printed_events: BTreeMap<(HostName, Option<String>), EventContent>,
 }
 

@@ -91,9 +91,8 @@ impl HostListing {
             count = 1;
         }
 
-        // In each round of the wait, `choose_hosts` returns how many of the best hosts are wanted, and
-        // `count_missing_cpus` how many CPUs they lack. Any `count` hosts will do here, whatever their CPUs. The wait
-        // then limits the query to the hosts that it obtained.
+        // Every round of the wait asks for `count` hosts, whatever their CPUs. The wait then limits the query to the
+        // hosts that it obtained.
         let choose_hosts = |_: &HostQuery, _: &mut HostSelectionRound<'_>| count;
         let count_missing_cpus = |_: &[RankedHost<'_>]| 0;
         let (reply, _) =

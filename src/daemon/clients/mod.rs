@@ -301,8 +301,7 @@ pub(super) fn serve(
     let max_wait = super::notify::watchdog_timeout().map(|limit| limit / WAKEUPS_PER_WATCHDOG_TIMEOUT);
 
     loop {
-        // A stop request sets `stop` and then signals the waker, which `take_events` clears further down in this loop.
-        // `stop` is checked between that and the next wait, so that a request is seen even if its wake-up was cleared.
+        // Check `stop` before each wait, because `take_events` below may have cleared the wake-up that announced it.
         if stop.load(Ordering::Acquire) {
             handler.shutdown();
             return;

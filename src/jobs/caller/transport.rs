@@ -91,8 +91,7 @@ impl SshTransport {
 
         // ssh's own keep-alive would end the job during an outage that `lost_after` allows.
         let mut ssh = ssh.with_options(&[("ServerAliveInterval", "0".to_owned())]).with_flag("-T");
-        // Do not let the user's configuration share this ssh's own connection. It ends with the job, and would take the
-        // other sessions with it.
+        // Keep other sessions from sharing this ssh's connection, because they would end with the job.
         if config.is_foreground_master {
             ssh = ssh.with_options(&[("ControlMaster", "no".to_owned())]);
         }

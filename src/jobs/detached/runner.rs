@@ -326,8 +326,8 @@ impl Runner {
         self.forget_job(id);
     }
 
-    /// Lets the jobs repeat refused logins once their pause is over. A host may refuse only briefly, as before it has
-    /// mounted the home directories, and must not be lost for the night.
+    /// Lets the jobs retry refused logins once their pause is over. A refusal may be temporary, for example until the
+    /// host has mounted the home directories.
     fn expire_refusals(&mut self) -> io::Result<()> {
         if clock::now() < self.next_refusal_check {
             return Ok(());
@@ -336,8 +336,8 @@ impl Runner {
         let stalled_jobs = self.stalled_jobs_to_retry()?;
         let history = LoginHistory::for_queue(&self.queue);
         let had_refusals = !history.all_refused_logins().is_empty();
-        // `pause` is the time until the retry. It is `None` if there were no refusals, or if the retry was due and they
-        // have just been forgotten. The dispatcher treats the latter like new credentials: logins may work again.
+        // `pause` is the time until the retry, or `None` if no refusal is left. If the refusals have just expired,
+        // logins may work again, as with new credentials.
         let pause = history.expire_refusals(false);
         self.next_refusal_check = clock::now().after(pause.unwrap_or(Backoff::REFUSED_LOGIN.pause(1)));
         if had_refusals && pause.is_none() {

@@ -1,4 +1,8 @@
-//! A job's *story*: the events that have kept it from starting, and when it is tried next. `peermon jobs ID` shows it.
+//! A detached job's *story*, for `peermon jobs ID`: the events that have kept it from starting, and its next attempts.
+//!
+//! The *runner*, which serves the user's queue, starts a *launch* process to find the job a host. Both record events
+//! here. The launch also saves the hosts that it skips, for example because they refused its login, or declined the job
+//! after the user's jobs kept failing there.
 
 use std::fmt::Display;
 
@@ -18,7 +22,7 @@ use crate::scheduler::dispatch::streak::Blame;
 /// A file in the job's record. Each line begins with a Unix time.
 const STORY_FILE: &str = "story";
 
-/// With its predecessor, the file fills at most a screen.
+/// A full file is rotated once. Together, the two files fill at most a screen.
 const STORY_BYTES_MAX: u64 = 2048;
 
 pub(super) fn record(store: &JobStore, id: JobId, text: impl Display) {
@@ -59,16 +63,16 @@ fn next_attempts(store: &JobStore, record: &JobRecord) -> Vec<String> {
     }
 
     let describe = |SkippedHost { name, until, .. }| {
-        // No time means that the job has excluded this host indefinitely.
+        // Without a time, the host is excluded indefinitely, usually after a failed login.
         let Some(until) = until else { return format!("on {name} when refused logins are repeated") };
         let avoidance = AvoidedHosts::of_store(store).find_by_name(&name).unwrap_or_default();
-        // A host on which the user's jobs keep failing declines them for a while. If it has confirmed that the fault is
-        // its own, and no job has started there since, a rerun goes there only as a last resort.
+        // `Confirmed` means that the host has kept failing jobs that work elsewhere. A rerun has already failed once,
+        // so it goes there only as a last resort, unless a job has started there since the host declined (`is_used`).
         if avoidance.blame == Blame::Confirmed && !avoidance.is_used && record.rerun_of().is_some() {
             return format!("on {name} only if no similar job starts and works elsewhere");
         }
-        // Show the end of the host's own pause. The launch asks sooner, but only in case a success has ended that
-        // pause.
+        // Show the later of the launch's next request (`until`) and the end of the host's pause (`due_at`). During a
+        // pause of 12 minutes the launch asks every minute, but only in case a success has ended the pause.
         format!("{} on {name}", format_rfc3339(until.max(avoidance.due_at)))
     };
     skipped_hosts(&queue, record.id).into_iter().map(describe).collect()

@@ -1,10 +1,13 @@
-//! Tracks a user's recent jobs on this host, so that it can decline more after a *streak* of quick failures. Only the
-//! jobs of a *sweep* (an unattended series) count as failures. Any success clears the streak, as does the end of a
-//! sweep job that has run for a minute.
+//! Records a user's recent jobs on this host, so that a broken host does not fail a whole *sweep* (an unattended series
+//! of jobs). Each supervisor calls `admit` before it starts a sweep job.
 //!
-//! The file `HOST.START` is a running job, and `HOST.START.END` a failure within a minute, whose file holds the cause.
-//! The times are Unix microseconds. A name ends with `.evidence` if similar jobs were doing better elsewhere. Each
-//! supervisor writes only its own file, so nothing is locked.
+//! After a *streak* of three failures, each within a minute of its start, the host declines sweep jobs that could run
+//! elsewhere. The first pause lasts 75 s; `streak::pause` decides the later ones. Any success clears the streak, as
+//! does the end of a sweep job that has run for a minute.
+//!
+//! The file `HOST.START` is a running sweep job, and `HOST.START.END` a failed one, whose file holds the cause. The
+//! times are Unix microseconds. The suffix `.evidence` means that similar jobs were doing better elsewhere, so a
+//! failure can lengthen the pause. Each supervisor writes only its own file, so nothing is locked.
 
 use std::fs::{self, File};
 use std::io;

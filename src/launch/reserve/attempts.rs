@@ -167,7 +167,7 @@ impl Attempt<'_, '_> {
         if self.requester.needs_reservation() {
             hosts = self.requester.order_candidates(hosts);
             if !self.launcher.has_candidate_limit() {
-                // Hosts can seem to have room and still refuse, so each round reaches further.
+                // Raise the limit by the number of hosts asked so far, because hosts that seem to have room can refuse.
                 limit = limit.max(QUEUED_HOSTS_MAX) + self.requester.waiter.asked_host_count();
             }
         }
@@ -224,8 +224,8 @@ impl Attempt<'_, '_> {
         self.launcher.query().require_requested_host_count(&self.round.ranking, self.round.table, count)?;
 
         let mut probed_connections = BTreeMap::new();
-        // Hosts that have failed before are probed first. One without a working sshd is idle and ranks well, so it
-        // would keep displacing a busy host that is setting resources aside for this job.
+        // Probe a host whose exclusion has just ended before reserving it. A host without a working sshd is idle and
+        // ranks well, so it would keep displacing a busy host that is setting resources aside for this job.
         for host in self.round.ranking.best(usize::MAX) {
             if self.requester.needs_reservation() && self.attempts.policy.mark_reprobed_if_due(clock::now(), host.id) {
                 match self.probe(&[host]) {
@@ -271,7 +271,7 @@ impl Attempt<'_, '_> {
         }
     }
 
-    /// Returns the hosts' grants and avoids the hosts for a while.
+    /// Returns the hosts' grants and excludes the hosts for a few seconds.
     fn skip_unreachable_hosts(&mut self, hosts: &[&HostView], failure: &Failure) {
         for host in hosts {
             self.requester.release_keeping_queue_position(self.round.client, |id| id == host.id);

@@ -23,8 +23,8 @@ pub struct Placement {
     pub submitted_at: Timestamp,
 }
 
-/// The submission against which similar jobs are dated. A job that was sent a minute or more before it is no evidence,
-/// because the user may have changed the program, its arguments or its data in between.
+/// Selects the submission time that other jobs are compared with. A job that was sent a minute or more before that time
+/// is no evidence, because the user may have changed the program or its input in between.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Since {
     /// The earliest submission among the job to be started and the host's last three recent jobs, which make up its
@@ -60,9 +60,10 @@ pub struct SimilarJobs<'a, F> {
 }
 
 impl<F: Fn(&Placement) -> Progress> SimilarJobs<'_, F> {
-    /// Whether a similar job works on a host other than `host`, or has worked there since `host` got its latest job.
-    /// That period counts as at least 75 s and at most 30 minutes. An earlier success may predate a mistake in the
-    /// program.
+    /// Whether a similar job on another host has been running for a minute, or has recently ended after working.
+    ///
+    /// Recently means since `host` got its latest job, limited to between 75 s and 30 minutes ago. If `host` got a job
+    /// 5 minutes ago, a success 6 minutes ago does not count, because the user may have broken the program since.
     pub fn do_better_elsewhere(&self, now: Timestamp, host: NodeId, since: Since) -> bool {
         let on_host = || self.placements.iter().rev().filter(|placement| placement.host == host);
         let mut submitted_at = self.submitted_at;

@@ -19,7 +19,7 @@ use crate::model::{NodeId, Timestamp};
 /// Logins that may fail before a command gives up. A wrong password must not be tried on every host.
 pub const FAILED_LOGINS_MAX: usize = 3;
 
-/// One refusal may be the host's fault. More would count towards a ban wherever passwords are the rule.
+/// The limit for `run --detach`. One refusal may be the host's fault, but more risk a ban.
 const SUBMISSION_FAILED_LOGINS_MAX: usize = 2;
 
 /// How often a host may close the connection without a reason before that counts as a refusal.
@@ -284,15 +284,16 @@ impl StartPolicy {
         self.hosts.values().filter(|host| host.has_login_failed && !host.is_key_unknown).count() >= limit
     }
 
-    /// Whether a check of `host` could show anything new.
+    /// Whether to ask `host` if it could start the job. A failed login or a fault there has already answered that.
     pub fn should_check(&self, host: NodeId) -> bool {
         !self.has_login_failed(host) && self.hosts.get(&host).is_none_or(|counts| counts.faults == 0)
     }
 
-    /// Whether a job on this machine should start without a login, once its optional ssh login has met `failure`.
+    /// Whether a job on this machine should start without ssh after `failure`. Its login is optional: it only lets a
+    /// detached job outlive the submitting session.
     pub fn gives_up_local_login(&self, failure: StartFailure, can_prompt: bool) -> bool {
         match failure {
-            // The user is present, and can type a password.
+            // Keep the login only during `run --detach`, and only if ssh can prompt the user.
             StartFailure::Refused | StartFailure::UnknownHostKey => !(self.mode == StartMode::Submission && can_prompt),
             // sshd may only be busy.
             StartFailure::Disconnected => false,
@@ -371,8 +372,8 @@ impl StartPolicy {
         hosts.iter().copied().filter(|host| rank(*host) > *tolerated).collect()
     }
 
-    /// Whether `host` may decline a job that needs `count` of `hosts`, which requires enough other hosts. A host that
-    /// was chosen despite its blame may not decline, unless evidence has since ranked it behind others.
+    /// Whether `host` may decline a job that needs `count` of `hosts`. A blameless host may if enough others remain. A
+    /// blamed host was chosen for lack of better ones, so it may only if evidence has since made the job avoid it.
     pub fn may_decline(&self, now: Timestamp, host: NodeId, hosts: &[NodeId], count: usize) -> bool {
         if self.failures(host).has_evidence && self.hosts_to_avoid(now, hosts, count).contains(&host) {
             return true;

@@ -126,7 +126,7 @@ pub(crate) fn remove(name: Option<&HostName>, console: &Console) -> Result<Exit,
     };
 
     let drop_ins = directory.drop_in_paths();
-    // Without a name, no alias stays. If all of them stay, the named one is not installed.
+    // Count the aliases that will remain. If all would, the named alias is not installed.
     let remaining_count =
         drop_ins.iter().filter(|path| name.is_some_and(|name| **path != directory.drop_in_path(name))).count();
     if let Some(name) = name
@@ -142,7 +142,7 @@ pub(crate) fn remove(name: Option<&HostName>, console: &Console) -> Result<Exit,
     }
 
     if remaining_count == 0 {
-        // The last alias takes the `Include` line with it, before the files that the line names.
+        // Remove the `Include` line before the files that it names.
         remove_include(&directory)?;
     }
     for path in drop_ins.iter().filter(|path| name.is_none_or(|name| **path == directory.drop_in_path(name))) {

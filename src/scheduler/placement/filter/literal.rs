@@ -57,8 +57,7 @@ fn parse_operand(name: &Identifier, comparison: Comparison, text: &str) -> Resul
     let number =
         |number: Option<f64>| number.map(Operand::Number).ok_or_else(|| ValueError::expected(text, "a number"));
 
-    // Apart from free space, a name that is not a field has no declared type. Any text suits it, but `<` and `>` need a
-    // quantity.
+    // Free space is a size. Other non-field names accept any text, but `<` and `>` need a quantity.
     let Some(field) = name.field() else {
         return match name {
             Identifier::FreeSpace(_) => bytes(),

@@ -1,6 +1,11 @@
 //! Limits the GPU time that a user can waste on this host, with a token bucket per user.
 //!
-//! The ledger charges for GPUs that were granted but never used, and for GPUs that it kept idle for an older client.
+//! The ledger charges for GPUs that were granted but never used: 4 GPUs for 120 s cost 480 GPU-seconds. It also charges
+//! for GPUs that it keeps idle for an older client, because such a client has them kept on every host at once. That
+//! charge is refunded when the job arrives.
+//!
+//! While a user's balance is exhausted, nothing is kept idle for their requests, and they get no further GPUs as long
+//! as an earlier GPU grant awaits its job.
 
 use std::collections::BTreeMap;
 
