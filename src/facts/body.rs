@@ -115,8 +115,7 @@ impl HostFacts {
     /// Drops optional metadata facts until they fit in `max_len` bytes: first the CPU description and the disk
     /// percentage, and then the facts with the highest numbers.
     ///
-    /// Returns the number dropped, not counting those first two. `add_warnings` adds a health warning only if the
-    /// result is 0, so a warning may displace those two but no other fact.
+    /// Returns the number dropped, not counting those first two, which callers may displace freely.
     pub fn trim_metadata(&mut self, max_len: usize) -> usize {
         let mut dropped_fact_count = 0;
         loop {

@@ -8,8 +8,8 @@ use super::{STARTUP_STEPS, STEP_DURATION};
 use crate::facts::{Problem, Severity};
 use crate::model::NodeId;
 
-/// A peer that was heard within this time shows that this host's network works, so a host that newly appears down has
-/// really failed. A loss of the network would take longer than this to make any host suspect.
+/// If a peer was heard this recently, a host that newly appears down has really failed. A loss of this host's own
+/// network takes longer to make any host suspect.
 const RECENT_CONTACT: Duration = Duration::from_secs(1);
 
 /// Steps for which the table may be out of date after a silence that was too short to count as isolation.

@@ -1,8 +1,8 @@
 //! Answers clients' queries about the history: events, one host's metrics, and all hosts at a given time.
 //!
-//! A *step* is 5 s. A host's *ring* holds its readings of the last day, and the *archive* the older hours.
-//! Its *presence* says when it was up, down or not observed, and its *log* holds that presence and its events. A
-//! *timeline* joins all of these for the ids that share one host name.
+//! Time is counted in *steps* of 5 s. Metrics come from a host's *ring* for the last day, and from the hourly *archive*
+//! before that. States come from its *log*, which holds its events and its *presence*: when it was up, down or not
+//! observed. A host gets a new id when its address changes, so a *timeline* joins the data of all ids with one name.
 
 use std::cmp::Reverse;
 
@@ -98,7 +98,7 @@ impl History {
         }
     }
 
-    /// The number of hosts for which the day or the archive has no room.
+    /// The number of hosts that lack a ring or an archive because of the memory limits.
     pub(super) fn unarchived_host_count(&self) -> u32 {
         if self.archive.hosts.len() < archive::HOSTS_MAX {
             return self.unrecorded_host_count;
@@ -162,8 +162,8 @@ impl History {
         periods.take(REPLY_ITEMS_MAX).collect()
     }
 
-    /// The host's present state. A host that was last recorded as alive but is not in the latest sample is `unknown`,
-    /// or `suspected` if this daemon has expected to hear it during an isolation.
+    /// The host's present state. A host that was last recorded as alive but is not in the latest sample is `unknown`.
+    /// It is `suspected` instead if this daemon expected to hear it while isolated.
     fn latest_state(&self, ring: &HostRingBuffers) -> &'static str {
         if !ring.state.is_alive() || ring.last_step + 1 >= self.sampled_end {
             return ring.state.as_str();

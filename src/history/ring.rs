@@ -1,8 +1,9 @@
-//! The last day of one host's metrics, in two ring buffers per metric.
+//! The last day of one host's metrics. `sampling` records this daemon's own samples, and `timeline` adds readings from
+//! peers and files.
 //!
-//! One holds a sample for each *step* (5 s) of the last ten minutes. The other holds a mean and a maximum for
-//! each *cell* (five minutes), also called an aggregate. The *open* cell is the unfinished one, which is computed from
-//! the samples.
+//! Each metric has a *column* of two ring buffers. One holds a sample for each *step* (5 s) of the last ten minutes.
+//! The other holds a mean and a maximum for each *cell* or *aggregate* (five minutes); its length, `aggregate_count`,
+//! is 288 for a day. The *open* cell is the unfinished one, which is computed from the samples.
 
 use std::collections::BTreeMap;
 
@@ -26,8 +27,8 @@ pub(super) struct MetricRingBuffer {
     pub recent: [u8; RECENT_SAMPLE_COUNT],
     /// Mean and maximum of each cell. Empty for a new host.
     pub aggregates: Box<[(u8, u8)]>,
-    /// The highest maximum among the readings that `add` has put into the open cell. `add` writes only their means to
-    /// `recent`, so the peak would otherwise be lost. It joins the cell's maximum when the cell is finished.
+    /// The highest maximum that `add` has received for the open cell. It is kept here until the cell is finished,
+    /// because `add` writes only means to `recent`.
     pub added_peak: u8,
 }
 
@@ -43,7 +44,7 @@ pub(super) struct HostRingBuffers {
     pub first_step: u64,
     pub last_step: u64,
     pub state: RecordedHostState,
-    /// Whether the last sample showed it as suspect or dead, even if that was not recorded.
+    /// Whether the last sample showed it as suspect or dead, whatever `state` says.
     pub is_down_in_table: bool,
     /// The value of its seat label.
     pub seat: Option<String>,
@@ -200,8 +201,8 @@ impl MetricRingBuffer {
         if count == 0 { (MISSING_SAMPLE, MISSING_SAMPLE) } else { (metric.encode(sum / f64::from(count)), max) }
     }
 
-    /// The encoded mean and maximum of `steps`, which lie in one cell. A part of a cell is computed from its samples,
-    /// or gets the values of the whole cell if it has none left.
+    /// The encoded mean and maximum of `steps`, which lie in one cell. A part of a cell is computed from its samples.
+    /// If those are overwritten or missing, the whole cell's values are returned.
     pub fn read(&self, metric: Metric, steps: &Steps, latest_step: u64, aggregate_count: usize) -> (u8, u8) {
         let cell = steps.start / STEPS_PER_CELL;
         // The open cell counts as whole if `steps` covers all that it has so far.

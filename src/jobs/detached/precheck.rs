@@ -1,7 +1,10 @@
-//! Finds out at submission whether a detached job could start with nobody present.
+//! Decides at submission whether a detached job can be queued, to start later with nobody present. If it may need the
+//! user's help to log in, the submitting command starts the job itself and waits for that, or fails if the job has
+//! retries.
 //!
-//! It logs in to the job's possible hosts, without prompts and without starting anything, until one confirms that the
-//! job could start. Recent passes and refusals are reused, so that a loop of submissions logs in once.
+//! The check logs in to the job's possible hosts, without prompts and without starting anything, until one *passes*: it
+//! confirms that the job could start. Recent passes and refusals are reused, so a loop of 100 submissions usually logs
+//! in once.
 
 use std::env;
 use std::path::Path;
@@ -60,7 +63,8 @@ pub(super) fn check(
 
     let needs_login =
         local_access == Some(Access::Direct) && may_want_interactive_login(&search.launcher, table, &hosts);
-    // This host needs no login, so a pass here does not show that logins to other hosts work.
+    // A pass is *conclusive* if it alone is enough to queue the job. A pass on this host is inconclusive if it needs no
+    // login, the job prefers another host, and the user could supply a password or forwarded agent now.
     let is_conclusive = |host: &HostView| !needs_login || host.id != table.own;
     let has_any_passed = || {
         hosts.iter().any(|host| host.is_available() && is_conclusive(host) && check_key.has_recent_pass(history, host))
@@ -146,7 +150,7 @@ impl CheckKey {
         let login =
             (&record.ssh, &launcher.login().program, env::var_os(AGENT_VAR), record.host_count > 1, local_access);
 
-        // The default name differs for every job, so only its directory counts.
+        // For a new log only the directory counts, because default names differ between jobs.
         let log = if record.log.exists() { Some(&*record.log) } else { record.log.parent() };
         let paths = (&plan.spec.directory, &plan.spec.command[0], log, env::var_os("PATH"));
 
@@ -225,7 +229,7 @@ fn cannot_start_job(failed: &FailedHost) -> bool {
     matches!(failed.step, NextStep::CheckOtherHosts(_))
 }
 
-/// Decides about a job that none of the hosts that were asked has accepted. `host_count` includes the others.
+/// Decides the outcome if no host has passed. `host_count` also counts the hosts that were not asked.
 fn judge_failures(
     failed_hosts: &[FailedHost],
     host_count: usize,
@@ -260,7 +264,8 @@ fn judge_failures(
     Ok(PrecheckOutcome::Unattended)
 }
 
-/// Fails if the coordinator, which runs here, could not write `log`. The flag says that the path is at fault, not the disk.
+/// Fails if this host cannot write `log`, as it must for a job on several hosts. The flag is true if the path is at
+/// fault, not the disk.
 pub(super) fn check_coordinator_log(log: &Path) -> Result<(), (Failure, bool)> {
     let to_failure = |message| Failure::new(Exit::Failed, message, "use --log FILE");
     match paths::check_log(log) {

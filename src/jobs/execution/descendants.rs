@@ -115,7 +115,7 @@ impl Descendants {
         }
     }
 
-    /// Whether the watchdog has ended. That shows that every process has been signalled, as when systemd stops their unit.
+    /// Whether something, such as systemd, has signalled every process. This is inferred from the watchdog's end.
     pub fn were_all_signalled(&mut self) -> bool {
         !matches!(self.cleanup_watchdog.try_wait(), Ok(None))
     }

@@ -236,7 +236,7 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
     }
 
     if holder.config.daemon.is_none() {
-        // The grant must be held before it can be released. A leftover --mem-free grant delays the next job by a minute.
+        // Only a held grant can be released. A leftover `--mem-free` grant delays the next job by a minute.
         holder.renew();
     }
     holder.release();

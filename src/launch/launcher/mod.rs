@@ -121,9 +121,8 @@ impl<'a> Launcher<'a> {
     /// Moves the host of the previous login behind the others that are tied for best: `[a, b, c]` becomes `[b, c, a]`.
     /// If that login did work, a second terminal merely opens on another good host.
     ///
-    /// The host moves only if a tied host behind it has refused no login and has no more *stray tasks* than it has.
-    /// Stray tasks are a little load beyond the best host's, despite which a host counts as tied. A host also stays in
-    /// place if it needs no ssh, or if it is in `refusing`, whose hosts are demoted separately.
+    /// The host stays if it needs no ssh, or is in `refusing`, whose hosts are demoted separately. It also stays if
+    /// every tied host behind it is in `refusing` or has more *stray tasks*: extra load that is small enough for a tie.
     fn demote_just_tried_host(&self, ranking: &mut Ranking<'_>, refusing: &[NodeId], should_explain: bool) {
         let Some(name) = &self.options.just_tried_host else { return };
         let tied_count = ranking.count_tied_for_best(self.query.policy());

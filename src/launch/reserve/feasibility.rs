@@ -67,8 +67,8 @@ impl ReservationRequester {
 
         let mut down_hosts_note = String::new();
         if will_wait {
-            // Count the hosts that have been down for too long to be in the table. One without readings is undecided if
-            // the request depends on them, or if a limit already rules out a host in the table and may apply to it too.
+            // Also count the hosts that have expired from the table. An expired host without readings is undecided if
+            // the request needs readings, or if a limit rules out a matching host and might also apply there.
             let needs_readings = self.needs_readings(query) || capable_host_count < matching_hosts.len();
             let known_hosts = query.known_hosts(table).hosts;
             // `known_hosts` starts with the hosts of `table`, and the expired ones follow.

@@ -24,7 +24,8 @@ pub(crate) enum NameStatus {
     Configured,
     /// It resolves to the host.
     Verified,
-    /// The lookup has found no address, but an earlier one resolved to the host. That suffices for a job's environment only.
+    /// Only an earlier lookup resolved it to the host. Jobs still get their environment, but the name is otherwise
+    /// unverified.
     Remembered,
     /// It does not exist, or resolves to other addresses.
     Mismatched,

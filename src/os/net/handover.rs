@@ -27,8 +27,8 @@ use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg}
 use crate::os::entropy;
 use crate::os::process::privileges;
 
-/// How long the helper waits. ssh asks for the connection soon after it starts, later on a busy machine. A late caller
-/// opens its own connection. sshd waits twice as long (LoginGraceTime).
+/// How long the helper waits for a connection: half of sshd's default `LoginGraceTime`. A taker that comes later
+/// connects to sshd by itself.
 const SOCKET_PASSING_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The prefix of each helper's socket name.

@@ -1,12 +1,14 @@
-//! Pull-based anti-entropy for metadata records (Demers et al., PODC 1987). A *comparison* has up to four steps:
+//! Fetches the metadata records that the broadcast missed (pull-based anti-entropy; Demers et al., PODC 1987). By
+//! default, a host starts a routine *comparison* with one peer every 5 s. A comparison has up to four steps:
 //!
 //! - The requester sends a *digest*, one hash of all its metadata records (`CardHash`).
 //! - If the responder's digest differs, it returns the hashes of 64 id ranges, the *buckets* (`Buckets`).
 //! - The requester lists the versions that it holds in the differing buckets (`AskCards`).
 //! - The responder sends the records that the requester lacks (`Found`).
 //!
-//! T is the report interval. The *initial sync* runs the same comparisons rapidly while a host joins. A host
-//! is *verified* once a handshake or two members have confirmed that it exists.
+//! `node` calls this module for each step. T is the report interval. The *initial sync* runs the same comparisons
+//! rapidly while a host joins. A host is *verified* once a handshake or two members have confirmed that it exists. A
+//! matching hash can be one such confirmation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -44,8 +46,8 @@ const FULL_RESPONSE_RECORDS_MAX: usize = 28;
 /// Metadata records per response to a non-member, or under load.
 pub(crate) const SMALL_RESPONSE_RECORDS_MAX: usize = 7;
 
-/// Rate limits for full and small responses. Excess requesters are sent elsewhere. Small responses bypass the outbox
-/// because a cold start waits on the seeds' first responses; 500 a second are about 600 kB.
+/// Rate limits for full and small responses. Excess requesters are turned away. Small responses are not queued, because
+/// a cold start waits on the seeds' first responses; 500 a second are about 600 kB.
 const FULL_RESPONSE_BURST_MAX: u32 = 8;
 const FULL_RESPONSE_REFILL_INTERVAL: Duration = Duration::from_millis(50);
 const SMALL_RESPONSE_BURST_MAX: u32 = 40;
@@ -81,7 +83,7 @@ impl ResponseSize {
         }
     }
 
-    /// Builds the response. Only full ones are paced.
+    /// Builds the response. A full one is queued, and a small one is sent at once.
     fn build_response(self, requester: Destination, records: Vec<Aged<Record>>) -> Option<Effect> {
         (!records.is_empty()).then_some(match self {
             Self::Full => Effect::SendResponse(requester, records),

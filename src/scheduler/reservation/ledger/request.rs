@@ -86,8 +86,8 @@ impl Request {
             user: User::Anonymous(requester),
             demand: Demand { fitting: claim.fitting, count: claim.count, ..Demand::default() },
             is_placeholder: claim.fitting == 0,
-            // An older client cannot choose the host that keeps GPUs idle for it, so every host does if the client
-            // waits for several GPUs. The user's credit on each host limits that time.
+            // If an older client waits for several GPUs, every host sets GPUs aside, because that client cannot choose
+            // a host. The user's credit on each host limits that time.
             intent: ClaimIntent { set_aside: claim.waits && claim.count > 1, is_probe: false },
             time_limit_seconds: None,
             submitted_unix_micros: None,

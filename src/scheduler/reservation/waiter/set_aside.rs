@@ -1,8 +1,11 @@
-//! Chooses the hosts that *set resources aside* for a large request: that keep them idle until the request fits.
+//! Chooses the hosts that *set resources aside* for a large request: they keep freed resources idle until it fits.
+//! After each failed round of claims, `Waiter` chooses as many hosts as the job needs, and its next claims tell them.
 //!
-//! The waiting command asks its hosts in rounds. Each refusal carries a *shortfall*, which rates how far the host is
-//! from granting the request. Zero means that the host is *ready*, and `None` that it is unwilling to set anything
-//! aside. Older daemons send no such details, and are never chosen.
+//! The *details* of a refusal include a *shortfall*, which rates how far the host is from a grant. Zero means that the
+//! host is *ready*, and `None` that it is unwilling to set anything aside. Older daemons send no details, and are never
+//! chosen. For a job on one host, a chosen host with shortfall 3 is kept if another answers 1, but not if it answers 0.
+//!
+//! A host keeps resources idle only for a limited time. It then becomes unwilling, which is an *expiry*.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,8 +14,7 @@ use super::SET_ASIDE_INACTIVITY_TIMEOUT;
 use crate::model::job::{AnswerDetails, WaitReason};
 use crate::model::{NodeId, Timestamp};
 
-/// If too few hosts are willing for this long, none is chosen. The willing ones would idle in vain, and reach their
-/// time limits one after another.
+/// No host is chosen once too few have been willing for this long, because the willing ones would idle in vain.
 const HOST_SHORTAGE_DURATION_MAX: Duration = Duration::from_secs(10);
 
 /// What the hosts that answer with details have said, and which of them are chosen.
@@ -21,7 +23,7 @@ pub(super) struct SetAsideHostSelector {
     hosts: BTreeMap<NodeId, CandidateHost>,
     /// Since when too few hosts have been willing.
     shortage_since: Option<Timestamp>,
-    /// A chosen host that has reached its time limit, until the user is told.
+    /// The host of the latest expiry, until the user is told.
     pub expired_host: Option<NodeId>,
 }
 
@@ -91,9 +93,8 @@ impl SetAsideHostSelector {
         }
     }
 
-    /// Chooses `count` of the `asked_count` hosts. Ready hosts come first, then those that are already chosen, then
-    /// those with the fewest expiries, and then those with the lowest shortfall. A chosen host is thus kept even if
-    /// another comes closer to being ready, because a change would give up what it has set aside.
+    /// Chooses up to `count` of the `asked_count` hosts, in `ChoiceOrder`. A chosen host is preferred to one that is
+    /// merely closer to ready, because a change would give up what it has set aside.
     pub fn choose(&mut self, now: Timestamp, count: usize, asked_count: usize) {
         // Asked hosts that never sent details are taken for older daemons, which may still grant the request.
         let legacy_host_count = asked_count.saturating_sub(self.hosts.len());
