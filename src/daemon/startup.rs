@@ -183,9 +183,9 @@ impl InitialConfig {
         // Decide whether a daemon whose seeds are on loopback may advertise a network address. Normally it may only if
         // it has a key.
         //
-        // If a seed on this machine already has an address (`waits_for` is `None`), this daemon follows that seed onto
-        // the network or stays on loopback with it, because the two kinds reject each other's addresses. However, a
-        // daemon without a key does not follow a seed with a key onto the network.
+        // If a seed on this machine already has an address (`waits_for` is `None`), this daemon follows that seed,
+        // because daemons on loopback and on the network reject each other's addresses. However, a daemon without a key
+        // does not follow a seed with a key onto the network.
         let may_leave_loopback = match local_seed {
             Some(seed) if seed.waits_for.is_none() => {
                 !seed.address.is_loopback() && (keyring.has_secret_key() || !seed.keyed)

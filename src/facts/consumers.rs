@@ -9,9 +9,8 @@ use super::fields::{Field, Unit, Value, mib_to_bytes, number};
 use crate::model::HostView;
 use crate::model::cbor::{CborError, Reader, Writer};
 
-/// Oversized metadata loses the CPU description and the disk percentage, and then the facts with the highest numbers.
-/// Apart from those two, no metadata fact has a higher number than this one, so the consumers are dropped before any
-/// other fact.
+/// Oversized metadata first loses the CPU description and the disk percentage. The consumers go next, because the other
+/// facts are dropped by descending number, and this one is the highest.
 const FACT_NUMBER: u32 = 51;
 
 /// The most consumers that a host lists.

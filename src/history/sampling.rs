@@ -1,8 +1,15 @@
 //! Turns samples of the host table into each host's readings, events and *presence* (when it was up or down).
 //!
-//! The daemon takes one sample per *step* of 5 s. After an *absence*, in which it was stopped or suspended, its table
-//! says nothing about a host until that host is heard again. Only *tracked* hosts, which have been heard or found dead
-//! since, can therefore be logged as failing here; `missing.rs` decides about the others.
+//! The daemon calls `record_host_samples` once per *step* of 5 s. Its table can show working hosts as down for two
+//! reasons, and neither may be logged as their failure.
+//!
+//! After an *absence*, in which the daemon was stopped or suspended, the table says nothing about a host until that
+//! host is heard again. Only *tracked* hosts, which have been heard or found dead since, can be logged as failing here;
+//! `missing.rs` decides about the others.
+//!
+//! If this host loses its network, all peers look dead. `self.contact` detects that if there are several peers, and
+//! then confirms no failure until 30 s (`STARTUP_STEPS`) after the isolation. Hosts that the table shows as down during
+//! the isolation stop being tracked.
 
 use super::event::{Event, EventKind};
 use super::log::{HostLog, SUSPENDED, UNCLEAN_STOP};
@@ -64,7 +71,8 @@ impl History {
             self.record_live_host(host, &mut no_gpu_in_lab);
         }
 
-        // Judge the hosts without a sample, except during and just after a loss of this host's own network.
+        // Judge the hosts without a sample, except during and just after a loss of this host's own network. With
+        // `true`, no peer need have been heard in the last second.
         if self.contact.confirms_failure(self.step, true) {
             self.record_missing_hosts();
             if let Some(ring) = observer.and_then(|id| self.hosts.get_mut(&id)) {
@@ -142,9 +150,9 @@ impl History {
             ring.is_tracked = false;
         }
 
-        // A shutdown is always recorded. Silence is a failure only if this host's own network is not in doubt, and the
-        // host is tracked and has not shut down. After this daemon's absence, the table shows every host as dead, so
-        // none is tracked at first.
+        // A shutdown is always recorded. Silence is a failure only if the host is tracked, has not shut down, and this
+        // host's network is not in doubt. With several peers, one must have been heard in the last second, unless the
+        // host was silent in the previous sample too.
         let has_failed = ring.is_tracked
             && ring.state != RecordedHostState::Left
             && self.contact.confirms_failure(self.step, was_silent);

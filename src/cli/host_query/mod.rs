@@ -74,10 +74,9 @@ impl HostQuery {
         Self::from_args(&ChooseArgs::default(), client, console)
     }
 
-    /// A request for a login. The `balanced` policy orders the hosts that are *tied* for the lowest cost mainly by
-    /// their users per CPU. For a login, a host also joins this tie if it misses it only by *stray load*: up to half a
-    /// task per CPU more than the best host has. Each such task counts as one more user. The user starts to compute
-    /// only later, when those tasks may have ended.
+    /// A request for a login. A host can be tied for best despite *stray load*: up to half a task per CPU more than the
+    /// best host has. Each such task counts as one user instead, because it may end before the new user starts to
+    /// compute. The `balanced` policy orders tied hosts mainly by their users per CPU.
     pub fn for_login(flags: &ChooseArgs, client: &ClientArgs, console: &Console) -> Result<Self, Failure> {
         let mut query = Self::from_args(flags, client, console)?;
         query.criteria.counts_stray_load = true;

@@ -1,10 +1,10 @@
 //! Chooses the peers with which a joining host performs a handshake: its own group, and two *contacts* (direct peers)
 //! in each other group. A group is the hosts that share an id prefix (Kelips; Gupta et al., IPTPS 2003).
 //!
-//! A host is *verified* once it answers a handshake or two verified members pass on its records. A handshake with every
-//! host would cost a key agreement and an ARP lookup each, and overflow the kernel's 1,024-entry neighbour table. Group
-//! members have already verified each other, even in a cold start. One contact therefore supplies its group's metadata
-//! records and the other their reports, which verifies the whole group.
+//! A host is *verified* once it answers a handshake or two verified members pass on its records. Two contacts can thus
+//! verify their whole group: one supplies its metadata records and the other its reports. Group members have already
+//! verified each other, even in a cold start. A handshake with every host would cost a key agreement and an ARP lookup
+//! each, and overflow the kernel's 1,024-entry neighbour table.
 
 use crate::model::{NodeId, SeededRng};
 

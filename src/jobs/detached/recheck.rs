@@ -1,7 +1,11 @@
-//! Checks again on a queued job that no host was able to start, by asking the hosts that could ever run it.
+//! Asks the hosts whether a queued job that was blocked could start now, without starting it. The queue's runner starts
+//! a launch process for this check, after pauses that grow from 2 s to 5 minutes.
 //!
 //! `Ready` lets the queue launch the job again. `Blocked` lists which hosts have *rejected* it, which means that its
-//! program, directory or log is unusable there. The queue fails a job that all hosts keep rejecting.
+//! program, directory or log is unusable there. The queue fails a job that all hosts have rejected for 15 minutes.
+//!
+//! Similar jobs share one check. A log file that exists but is unusable concerns only this job, so the others need not
+//! wait for it.
 
 use super::launch_process::LaunchReport;
 use super::{Submission, precheck};
@@ -13,6 +17,7 @@ use crate::scheduler::dispatch::start_policy::{NextStep, StartFailure};
 
 pub(super) fn run(submission: &Submission, mut search: HostSearch<'_>) -> Result<LaunchReport, GiveUp> {
     let record = &submission.record;
+    // The *coordinator* of a job on several hosts writes the log on this host, so the path must be usable here.
     if submission.has_coordinator()
         && let Err((failure, is_rejected)) = precheck::check_coordinator_log(&record.log)
     {
@@ -25,7 +30,8 @@ pub(super) fn run(submission: &Submission, mut search: HostSearch<'_>) -> Result
 
     let table = search.launcher.query().fetch_host_table()?.table;
     let hosts = search.possible_hosts(&table);
-    // Refused logins and unreachable hosts alone do not block the job: an ordinary launch reports or waits for them.
+    // The job stays blocked only if no host accepts it and one has a fault that needs repair (`CheckOtherHosts`), such
+    // as a rejection or a full disk. An ordinary launch reports refused logins and waits for unreachable hosts.
     let failed_hosts = match search.check_hosts(hosts.clone()) {
         Ok(CheckResult { accepting_host: None, failed_hosts }) => failed_hosts,
         Ok(_) | Err(GiveUp::LoginFailed(_)) => return Ok(LaunchReport::Ready),

@@ -90,9 +90,9 @@ impl TicketCopy {
     pub(super) fn update_links(&self, has_expired: bool) {
         let runtime_directory = runtime_directory();
 
-        // Remove the link in /tmp only if the copy has expired and the user seems to be logged in, with both a file
-        // cache there and a runtime directory; a file cache alone may be a leftover. The link could make that login's
-        // cache unusable. Otherwise keep it, because the job may run `kinit`.
+        // Remove the link in /tmp if the copy has expired and the user seems logged in, because it could make that
+        // login's cache unusable. A login has a file cache there and a runtime directory; a cache alone may be a
+        // leftover. Otherwise keep the link, because the job may run `kinit`.
         if has_expired && is_own_directory(Path::new(&runtime_directory)) && has_file_cache(LINK_DIRECTORY) {
             self.remove_directory(LINK_DIRECTORY);
         } else {

@@ -1,8 +1,12 @@
 //! `peermon hold survey`: tells the process that serves the user's queue which attempts of jobs with `--retries` have
 //! stopped, so that none is retried while it still runs.
 //!
-//! An ended attempt has stopped if no daemon lists it, and either its only supervisor saw the command end, or each of
-//! its hosts finds no process of it.
+//! A record can say that an attempt has ended while its processes still run, as when its supervisor was killed. The
+//! attempt has *stopped* if no daemon lists it, and either its only supervisor saw the command end, or each of its
+//! hosts finds no process of it.
+//!
+//! An attempt whose record still says that it runs is checked if its *owner*, the process that records the end, may be
+//! gone. Any end that this finds goes into the record, and a later survey decides whether it has stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -69,8 +73,8 @@ fn has_supervisor_seen_end(start: &StartRecord, end: &EndRecord) -> bool {
     start.hosts.len() == 1 && (end.state != JobState::Lost || end.usage.is_some())
 }
 
-/// Whether to check the *owner*, the process that records the job's end. The owner of a job on several hosts runs on
-/// this host. Any other owner is a supervisor, which is checked only if it is missing from its host's job list.
+/// Whether to check the owner. The owner of a job on several hosts runs on this host. Any other owner is a supervisor,
+/// which is checked only if it is missing from its host's job list.
 fn may_owner_have_ended(snapshot: &JobSnapshot, id: JobId, start: &StartRecord) -> bool {
     if start.hosts.len() > 1 {
         return start.owner.is_running() != Some(true);

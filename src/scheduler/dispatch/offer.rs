@@ -1,11 +1,12 @@
-//! Decides what a caller tells the chosen host about a job of a *sweep* (a series of jobs).
+//! Decides what a caller tells the chosen host about a job of a *sweep* (a series of jobs). `host_search` sends this
+//! description, and the host decides in [`super::streak`] whether to decline the job.
 //!
-//! After three quick failures in a row, a host declines the user's jobs for 75 s; see [`super::streak`]. This file
-//! tells the host whether similar jobs work on other hosts, which is *evidence* that the host is at fault. A job that
-//! is admitted despite such evidence is a *trial*.
+//! After three quick failures in a row, a host is *suspected*, and declines the user's jobs for 75 s. Similar jobs that
+//! work on other hosts are *evidence* that it is at fault. A job that is admitted after the pause despite such evidence
+//! is a *trial*.
 //!
-//! For example, three jobs crash on lab3 while a fourth keeps running on lab4. If the trial crashes too, lab3 pauses
-//! for three minutes.
+//! For example, three jobs crash on lab3 while a fourth keeps running on lab4. If the trial crashes too, lab3's blame
+//! is *confirmed*, and it pauses for three minutes.
 
 use std::time::Duration;
 
@@ -26,8 +27,8 @@ pub struct Rerun {
 }
 
 impl Rerun {
-    /// Avoids the host on which the previous attempt failed for 75 s, less the rerun's age. A retry also deducts the
-    /// pause that follows a quick failure: the first retry, submitted 20 s ago, has 75 - 20 - 5 = 50 s left.
+    /// Avoids the host on which the previous attempt failed, for 75 s from the rerun's submission. A retry is assumed
+    /// to have paused before that, which counts too: the first retry, submitted 20 s ago, has 75 - 20 - 5 = 50 s left.
     #[must_use]
     pub fn step(self) -> NextStep {
         let pause = if self.attempt > 1 { Backoff::RETRY.pause(self.attempt - 1) } else { Duration::ZERO };
@@ -49,16 +50,17 @@ pub struct Offer<'a> {
 }
 
 impl Offer<'_> {
-    /// Builds the description from which the host decides whether to decline the job. `has_evidence` says whether
-    /// similar jobs do better elsewhere, and its argument sets how recent they must be. It is slow, so it is called
-    /// only if the caller knows of failures on this host.
+    /// Builds the description. `has_evidence` says whether similar jobs do better elsewhere, counting those sent since
+    /// about the submission of the host's `FailingJobs`, or of `ThisJob`. It is slow, so it is called only if the
+    /// caller knows of failures on this host.
     pub fn describe(self, now: Timestamp, policy: &mut StartPolicy, has_evidence: impl Fn(Since) -> bool) -> SweepJob {
         // Record evidence against a suspected host, so that it is tried last. After the user's own mistake all hosts
         // are suspected, and a broken one would be chosen first, because it is the first to be free.
         if policy.is_suspected(now, self.host) && has_evidence(Since::FailingJobs) {
             policy.record_evidence(self.host);
         }
-        // The default has `has_other_host` unset, which makes the host accept the job.
+        // The host must accept if the job has too few other hosts or chose this one despite its blame, unless evidence
+        // has ranked it behind others. The default leaves `has_other_host` unset, which tells it so.
         if !policy.may_decline(now, self.host, self.possible_hosts, self.host_count) {
             return SweepJob { lacks_evidence: true, ..SweepJob::default() };
         }
@@ -79,10 +81,9 @@ impl Offer<'_> {
                 .and_then(|avoidance| avoidance.time_since_cancellation(self.wall_time)),
         };
 
-        // A rerun has already failed once, so a host whose blame is confirmed does not risk it as a trial. Clearing
-        // `is_rerun` lifts that rule after 75 s, unless a similar job from about its submission or later works
-        // elsewhere. The user's own rerun then also counts as a resumption, like a cancellation, because the user may
-        // have corrected the job.
+        // A host whose blame is confirmed declines a job with `is_rerun`, so as not to risk a second failure. An aware
+        // caller clears that flag after 75 s if it has no recent evidence. The user's own rerun then also counts like a
+        // cancellation above, because the user may have corrected the job.
         if let Some(Rerun { age, attempt }) = self.rerun
             && is_aware
             && age >= SHORT_PAUSE

@@ -7,8 +7,10 @@
 //! Smaller requests could overtake a large one for ever. A large request therefore chooses as many hosts as it needs,
 //! and asks them to *set resources aside*: to keep what becomes free idle until the request fits.
 //!
-//! A request for several hosts takes all or none. After a failed round it returns its grants and only *probes*, which
-//! asks whether a host would grant it. It asks for grants again once enough hosts are ready.
+//! A request for several hosts takes all or none, and returns its grants after a failed round. If it queues, it then
+//! only *probes*, which asks whether a host would grant it. For example, a request for four hosts that got three grants
+//! probes until four hosts are ready in one round, and asks for grants again at once. Older daemons cannot be probed,
+//! so probing starts only once a newer one has answered (`has_answers`).
 
 mod set_aside;
 

@@ -1,9 +1,13 @@
-//! Connects the failure detection components to the table and the broadcast.
+//! Raises, renews and drops suspicions, and passes signs of life to the failure detection components. The rest of
+//! `Node` calls these methods when a datagram arrives or a component returns an effect.
 //!
 //! Hosts form a ring, ordered by id, and each is *watched* by its three successors. A watcher whose probes fail
-//! broadcasts a *suspicion*, which a live suspect *refutes* with a newer report. All hosts accept a suspicion from one
-//! of the suspect's six closest successors. A *non-neighbour* suspicion, from any other host, is used only by hosts
-//! that can probe the suspect. A suspicion is *stale* if its accuser was more than four reports behind.
+//! broadcasts a *suspicion*, which a live suspect *refutes* with a newer report. Only one suspicion per host is stored.
+//!
+//! All hosts accept a suspicion from an *eligible* accuser: one of the suspect's six closest unsuspected successors, or
+//! any host if the suspect does not sign its records. A *signing successor* is one of those six, if both it and the
+//! suspect sign. A *non-neighbour* suspicion, from an ineligible accuser, is used only by hosts that can probe the
+//! suspect. A *stale* one, such as one more than four reports behind, may be a replay and is dropped on receipt.
 
 use super::Node;
 use crate::cluster::gossip::context::Effect;
@@ -72,8 +76,8 @@ impl Node {
         }
     }
 
-    /// Forgets that `id` was heard after an unrefuted suspicion of it was raised. Hearing a suspect overrides the
-    /// suspicion on this host, so this lets it take effect again if the suspect has fallen silent without refuting it.
+    /// Lets an unrefuted suspicion of `id` take effect again. Hearing a suspect overrides the suspicion on this host,
+    /// so this moves `last_heard` back to when it was raised. It is called once the suspect has fallen silent.
     pub(super) fn rewind_last_heard_to_suspicion(&mut self, id: NodeId) {
         let Some(host) = self.roster.get_mut(id).filter(|host| host.has_unrefuted_suspicion()) else { return };
         let raised_at = host.suspicion.as_ref().map(|stored| stored.created_at);
@@ -192,12 +196,13 @@ impl Node {
         }
     }
 
-    /// Signs `accuser`'s suspicions again with this host's key, if this host is a close ring successor of the suspect.
+    /// Raises `accuser`'s suspicions again after its session has changed, if this host is a signing successor of the
+    /// suspect.
     ///
     /// `accuser` signed them with the key of its previous session, so a host that missed one would reject it as forged.
-    /// A suspicion that has taken effect is renewed for any accuser. One that is still in its *grace period*, in
-    /// which the suspect stays available and can refute it, is renewed only if `accuser` is a close successor too. A
-    /// dead host needs no suspicion.
+    /// A suspicion that has taken effect is renewed for any accuser. One that is still in its *grace period*, in which
+    /// the suspect stays available and can refute it, is renewed only if `accuser` is a signing successor too. A dead
+    /// host needs no suspicion.
     pub(super) fn renew_suspicions_by(&mut self, now: Timestamp, accuser: NodeId) {
         let cx = self.context(now);
         let mut suspects = Vec::new();

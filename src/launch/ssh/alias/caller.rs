@@ -39,8 +39,8 @@ impl CallingSsh<'_> {
         )
     }
 
-    /// The lower-case keywords of the `Host` blocks that name the alias. `ssh -G` cannot show that a block sets a default
-    /// value, but with `-v` it lists the files that it reads.
+    /// The lower-case keywords of the `Host` blocks that name the alias. They come from the files that `ssh -v` lists,
+    /// because `ssh -G` prints an explicit default like no setting.
     pub fn alias_keywords(&self) -> Vec<String> {
         // Only -F selects files. Other options could hide the log or require a command.
         let mut command = Command::new(&self.program);
