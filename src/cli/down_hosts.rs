@@ -1,4 +1,4 @@
-//! The *expired* hosts: those that are down and have left the gossip table, but that the history knows for four days.
+//! Lists *expired* hosts: down hosts that gossip has forgotten, but that the history keeps for four days.
 //!
 //! A command that lists hosts gets them with [`HostQuery::fetch_known_hosts`]. One that chooses hosts ranks the daemon's
 //! table unchanged, and calls [`HostQuery::known_hosts`] only before it complains about a name or a request.

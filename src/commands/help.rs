@@ -28,12 +28,12 @@ pub(super) fn format_examples(examples: &[(&str, &str)]) -> String {
     ["Examples:"].into_iter().chain(entries).collect()
 }
 
-/// Makes `-h` list the options of PeerMon 1.1 that other commands leave to `--help`.
+/// Shows PeerMon 1.1's `-r` and `-p` in `-h`, not only in `--help`.
 pub(super) fn show_original_option(argument: Arg) -> Arg {
     if matches!(argument.get_short(), Some('r' | 'p')) { argument.hide_short_help(false) } else { argument }
 }
 
-/// Leaves to `--help` the selection options that are easily mistaken for `--cpus` and `--memory`.
+/// Hides from `-h` the host filters that are easily mistaken for `--cpus` and `--memory`.
 pub(super) fn hide_reservation_lookalike(argument: Arg) -> Arg {
     if matches!(argument.get_long(), Some("cpu" | "mem" | "cores")) { argument.hide_short_help(true) } else { argument }
 }

@@ -1,7 +1,8 @@
 //! Marks the reports of a host that hears no peer. A peer that receives one knows that the host can send but not
 //! receive.
 //!
-//! The report's header makes the host unavailable, also to older versions. This fact, which is empty, gives the reason.
+//! The report's `not_offered` flag makes the host unavailable, even for older versions. This empty fact gives the
+//! reason.
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};

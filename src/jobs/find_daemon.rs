@@ -71,7 +71,7 @@ impl DaemonLocator {
         clients.find_map(|client| self.accept_if_target_daemon(client).ok().flatten()).ok_or(error)
     }
 
-    /// The socket's name pins the network's owner, so the user need not have joined on this host too.
+    /// The socket's name identifies the network's owner, so the user need not have joined on this host too.
     fn verify_shared_daemon(&self, client: Result<Client, ClientError>) -> Result<(Client, HostView), FindDaemonError> {
         match client.and_then(|client| self.accept_if_target_daemon(client)) {
             Ok(Some(found)) => Ok(found),

@@ -27,7 +27,8 @@ pub(crate) const GPU_SELECTOR_VARS: [&str; 7] = [
     "ONEAPI_DEVICE_SELECTOR",
 ];
 
-/// The selectors that peermon sets, one per vendor. CUDA's is last, because HIP applies it within ROCr's selection.
+/// The selectors that peermon sets, one per vendor. Callers take the first that is set. ROCr's precedes CUDA's, because
+/// AMD's HIP applies CUDA's only within ROCr's selection.
 pub(crate) const VENDOR_SELECTOR_VARS: [&str; 3] = ["ROCR_VISIBLE_DEVICES", "ZE_AFFINITY_MASK", "CUDA_VISIBLE_DEVICES"];
 
 /// A variable with such a prefix is set in a container, even with `--cleanenv`.

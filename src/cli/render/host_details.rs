@@ -58,7 +58,7 @@ pub fn running_jobs<'a>(list: &'a JobList, hosts: &[&HostView]) -> Vec<JobRow<'a
 /// The drain reason and the `problems` of `host` on one line.
 pub(crate) fn note(host: &HostView, problems: &[Problem]) -> Option<String> {
     let drain_reason = drain_of(host).map(|drain| drain.reason);
-    // A check that drains its host supplies the reason.
+    // Skip a problem that is already the drain's reason.
     let other_problems = problems.iter().map(Problem::to_string).filter(|text| Some(text) != drain_reason.as_ref());
     let parts: Vec<String> =
         drain_reason.iter().cloned().chain(other_problems).filter(|text| !text.is_empty()).collect();

@@ -48,9 +48,8 @@ impl GossipContext<'_> {
         self.roster.get(id)?.last_heard
     }
 
-    /// Whether no datagram has arrived from `id` itself for longer than both 1.25 T and `min_silence`, or none ever
-    /// has. The 1.25 T allows for one report interval, since hosts that use no relays send each other a report once per
-    /// T.
+    /// Whether `id` was last heard directly more than max(1.25 T, `min_silence`) ago, or never. Without relays, hosts
+    /// send each other a report once per T.
     pub fn is_silent_for(&self, id: NodeId, min_silence: Duration) -> bool {
         let threshold = (self.expiry_thresholds_of(id).interval * SILENCE_THRESHOLD_PERCENT / 100).max(min_silence);
         self.last_heard(id).is_none_or(|last_heard| self.now.since(last_heard) > threshold)

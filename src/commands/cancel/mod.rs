@@ -80,7 +80,7 @@ struct Canceller<'a> {
     session: &'a JobSession<'a>,
     /// For jobs without a record.
     ssh: SshArgs,
-    /// A job is reported as having already ended only if it was given by id, or is the only one selected.
+    /// The jobs given by id. An earlier end is reported only for these, for a single selected job, and for lost jobs.
     explicit_ids: BTreeSet<JobId>,
     is_single_job: bool,
     /// Whether the jobs were selected because they had not started.
@@ -167,7 +167,8 @@ impl Canceller<'_> {
         }
 
         let mut cancellation = Cancellation::new(&self.session.store, queued_jobs);
-        // Let hosts that these jobs avoided after failures be tried again soon, since the user was probably at fault.
+        // These jobs may avoid hosts on which others failed. Cancelling suggests a user's mistake, so retry those hosts
+        // soon.
         cancellation.end_pauses();
         let is_announced = cancellation.announce();
         let has_waiting_commands = self.cancel_waiting_commands(&snapshot);
@@ -269,8 +270,8 @@ impl Canceller<'_> {
                     self.pending_job_ids.remove(&id);
                     self.session.console.info(format_args!("job {id} has started meanwhile, and keeps running"));
                 }
-                // Ask the job's own hosts, because the process that coordinates them cannot be reached. It ran before a
-                // reboot of this host, or runs on another machine with the same host name.
+                // Ask the hosts that list the job, because the process that coordinates them cannot be reached. It has
+                // died, as in a reboot, or runs on another machine with this host's name.
                 Some(StoredJob { record, progress: JobProgress::Started(start) })
                     if start.hosts.len() > 1
                         && start.owner.is_running() == Some(false)

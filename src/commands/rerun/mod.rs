@@ -155,8 +155,8 @@ fn resubmit(session: &JobSession, record: &JobRecord, overrides: &Overrides) -> 
     let to_failure = |error: io::Error| Failure::new(Exit::Failed, format_args!("cannot rerun job {id}: {error}"), "");
 
     let saved = store.saved_submission(id).map_err(to_failure)?;
-    // The lock keeps two commands from rerunning one job, and `Ok(None)` means that another command has it. Where
-    // locking fails, the slower command fails to create the record.
+    // The lock keeps two commands from rerunning one job; `Ok(None)` means that another command has it. If locking
+    // fails, both continue, but only one can create the record.
     let lock = saved.as_ref().map(|_| store.lock_saved_submission(id));
     if let Some(rerun) = store.read_rerun(id) {
         store.remove_saved_submission(id);

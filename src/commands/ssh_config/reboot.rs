@@ -74,7 +74,7 @@ fn missing_line(needs_logins: bool) -> Result<Option<String>, String> {
     Ok(Some(line))
 }
 
-/// A shell command that fails if a login without an agent would be refused.
+/// A shell command that checks for credentials that work without an agent.
 fn credentials_test() -> Option<String> {
     let directory = dirs::home_dir()?.join(".ssh");
     let has_no_passphrase = |name: &&str| {

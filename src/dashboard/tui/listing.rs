@@ -253,7 +253,7 @@ impl Listing {
         }
     }
 
-    /// Returns the cursor to the first row if it has left the first `height` rows without the user's choice.
+    /// Moves the cursor to the top if it is beyond the first `height` rows and no chosen row is listed.
     pub fn keep_head_visible(&mut self, height: usize) {
         if self.cursor >= height && self.find_row(self.chosen.as_ref()).is_none() {
             self.move_cursor(0);

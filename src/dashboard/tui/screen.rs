@@ -200,7 +200,7 @@ impl Screen {
         let selected_host = self.listing.selected_host().map(|host| host.name.clone());
         let targets = self.listing.tagged_or_selected_host_names();
 
-        // Acting on the row under the cursor chooses it.
+        // These keys pin the selection to this row's host.
         if matches!(key, KeyCode::Enter | KeyCode::Char('s' | 'w' | 'd' | 'u')) && self.listing.view != View::Jobs {
             self.listing.select(self.listing.cursor);
         }

@@ -41,7 +41,7 @@ impl HostMonitor {
             (table.map(|table| table.hosts).unwrap_or_default(), clock::now())
         });
 
-        // Uptimes are rounded down and travel with a delay.
+        // Allow 2 s, because uptimes are rounded down and delayed.
         let job_age_seconds = fetched_at.since(chosen_at).as_secs().saturating_sub(2);
         match hosts.iter().find(|view| view.id == host) {
             Some(view) if !view.state.is_available() => Liveness::Down,

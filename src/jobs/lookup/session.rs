@@ -1,4 +1,5 @@
-//! Access to the three sources of facts about jobs: the daemon's list, the user's records, and the jobs' hosts.
+//! Gives the job commands a snapshot of the daemon's list and the user's records, and decides whether they reach a job
+//! locally or over ssh.
 //!
 //! The *owner* of a detached job is the process that writes its log and its end: the supervisor on the job's host or,
 //! for several hosts, a *coordinator* on the submitting host. *Clones* are machines with the same kernel host name.
@@ -267,7 +268,8 @@ impl JobSnapshot {
     pub fn host(&self, name: &str) -> Option<&HostView> {
         let HostTable { hosts, own, .. } = self.table.as_ref()?;
         let short = name.split('.').next().unwrap_or(name);
-        // A host that has changed its address appears twice for a while. If a clone has this host's name, a login is for the clone.
+        // Prefer the best state, because a host that has changed its address appears twice for a while. On a tie,
+        // prefer a clone to this host, since only the clone needs a login.
         let exact_match =
             hosts.iter().filter(|host| host.name.as_str() == name).min_by_key(|host| (host.state, host.id == *own));
         exact_match.or_else(|| {
@@ -298,13 +300,15 @@ impl JobSnapshot {
     }
 
     /// Where the job's owner and log are. A coordinator runs as the submitting user, whatever `-l` said.
+    ///
+    /// An owner with this host's kernel name but another boot id either died in a reboot or belongs to a clone. A local
+    /// check would report it dead in both cases, so a possible clone is asked over ssh.
     pub fn owner_process_location(&self, record: &JobRecord, start: &StartRecord) -> JobLocation {
         let login = if start.hosts.len() == 1 { record.ssh.login.clone() } else { None };
         let ssh = SshArgs { login, ..record.ssh.clone() };
         let host = self.owner_process_host(record, start);
 
-        // Another boot id under this host's kernel name means a reboot or a clone. Assume a reboot if the network knows
-        // this host under the job's host name, and the daemon's list does not suggest that a clone runs the job.
+        // Assume a reboot if the network knows this host as `host`, and the daemon's list does not suggest a clone.
         let has_rebooted = || {
             // A supervisor that is still listed cannot have died in a reboot. A coordinator is never listed, so for
             // several hosts, suspect a clone if the job is listed and no host in the table has the submitting host's
@@ -315,8 +319,8 @@ impl JobSnapshot {
             };
             !may_be_clone && self.local_host_view().is_some_and(|own| own.name.as_str() == host)
         };
-        // The job is local if it uses this account, and its owner belongs to this container or to an earlier boot of
-        // this host. `is_running` is `None` for another host or container; whether the owner still runs is irrelevant.
+        // `is_running` is `Some` for an owner in this container, or with this kernel name and another boot id. It does
+        // not matter here whether the owner still runs.
         let is_visible = start.owner.host == local_hostname() && start.owner.is_running().is_some();
         if ssh.is_own_account() && is_visible && (start.owner.is_of_this_boot() || has_rebooted()) {
             JobLocation::Local
@@ -325,8 +329,8 @@ impl JobSnapshot {
         }
     }
 
-    /// Whether a daemon lists the job's owner. What a supervisor leaves behind is listed under the holder's process id, and a
-    /// coordinator is never listed.
+    /// Whether the job has one host, which lists it under its owner's process id. Processes that outlive the supervisor
+    /// do not count: they are listed under the id of the holder, which renews the reservation.
     pub fn lists_supervisor(&self, id: JobId, start: &StartRecord) -> bool {
         let mut pids = self.list.jobs.iter().filter(|job| job.id == id).flat_map(|job| &job.pids);
         pids.any(|(host, pid)| start.hosts[..] == *slice::from_ref(host) && pid.cast_signed() == start.owner.pid)

@@ -177,7 +177,8 @@ impl JobStore {
         create_file(&self.dir(id).join(START_FILE), &StartOrEndRecord::Ended(end.clone()))
     }
 
-    /// Gives a waiting job the end of `original`, which never started. It is durable after [`Self::sync_shared_end`].
+    /// Ends waiting job `id` by linking the `start.json` that ended `original`. [`Self::sync_shared_end`] makes this
+    /// durable.
     pub fn share_end_before_start(&self, original: JobId, id: JobId) -> io::Result<()> {
         fs::hard_link(self.dir(original).join(START_FILE), self.dir(id).join(START_FILE))
     }
@@ -186,7 +187,7 @@ impl JobStore {
         File::open(self.dir(original).join(START_FILE))?.sync_all()
     }
 
-    /// Records the end of a job that has started. The first end stays, unless it is `lost`, which may be an inference.
+    /// Records a started job's end. An existing end is replaced only if it is `lost`, which may be a guess.
     pub fn end(&self, id: JobId, end: &EndRecord) -> io::Result<()> {
         let path = self.dir(id).join(END_FILE);
         let is_lost = |end: &EndRecord| end.state == JobState::Lost;

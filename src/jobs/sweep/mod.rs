@@ -1,8 +1,8 @@
 //! Keeps a user's *sweep* (a series of jobs) away from a host that starts jobs but fails them.
 //!
 //! Only that host sees how its jobs end, so its supervisors keep the [`RecentJobs`], and decline jobs for a while after
-//! several quick failures in a row. Submitting processes remember the answer in [`AvoidedHosts`]. Their [`Placements`]
-//! show how similar jobs do elsewhere. These types only store and fetch; `scheduler::dispatch` has the rules.
+//! several quick failures in a row. Submitting processes remember the answer in [`AvoidedHosts`]. [`Placements`] shows
+//! whether similar jobs work elsewhere. These types only store and fetch; `scheduler::dispatch` has the rules.
 
 mod avoided_hosts;
 mod placements;

@@ -29,7 +29,7 @@ const ANSWER_LIFETIME: Duration = Duration::from_secs(3);
 const OLD_CLIENT_REFUSAL_LIFETIME: Duration = Duration::from_millis(500);
 
 /// A client that repeats its claim gets the same refusal for this long without a datagram, unless the host wakes it.
-/// The host still hears three claims before it considers the client silent.
+/// The host still gets three claims within its 10 s timeout for silent clients.
 const REFUSAL_LIFETIME: Duration = Duration::from_millis(2_500);
 
 /// Claims in progress, by target host and request number.
@@ -79,9 +79,10 @@ impl OutgoingClaim {
         self.claim == other.claim && intent(self) == intent(other)
     }
 
-    /// Whether the host will send a wake-up when this refusal no longer holds. That requires a claim with details that
-    /// waits in the host's queue for GPUs or the job slot (the bits of `fitting`). A host that lacks nothing for the
-    /// claim (a shortfall of zero) or says to retry soon must be asked again.
+    /// Whether this refusal may be repeated to the client without asking the host, which will send a wake-up.
+    ///
+    /// The claim must have details, and be queued for GPUs or the job slot (the bits of `fitting`). The host must not
+    /// have said to retry soon, or that it could grant the request (a shortfall of zero).
     fn is_cacheable_refusal(&self, answer: ClaimAnswer, details: AnswerDetails) -> bool {
         let is_queued = self.details.is_some() && self.claim.waits && self.claim.fitting != 0;
         is_queued

@@ -194,8 +194,8 @@ fn parse_row(
 
     let is_exclusive = mode.starts_with("Exclusive");
     let list = processes.map(|processes| processes.processes_on_card(uuid));
-    // Unless the size of the graphics processes is known, assume a desktop. Only a disabled display rules one out, and
-    // not under WSL, where the Windows desktop is hidden.
+    // If the graphics processes' size is unknown, assume a desktop unless the display is disabled. Under WSL, assume
+    // one even then, because the Windows desktop is hidden.
     let graphics = match list.as_deref().map(processes::graphics) {
         Some(held @ GraphicsUsage::KnownBytes(_)) => held,
         _ if display == "Disabled" && !nvidia::is_wsl(machine) => GraphicsUsage::Unreported,

@@ -1,10 +1,13 @@
 //! Initial sync: how a joining host fetches the metadata of all other hosts, by rapid anti-entropy (Demers et al., PODC
 //! 1987).
 //!
-//! In each *round*, it sends a *digest* (a hash of all its metadata records) to three peers, and requests the id ranges
-//! (*buckets*) that differ. The sync ends once three consecutive replies show nothing new, and `repair::digests`
-//! continues at a lower rate. Requests preferably go to *contacts*: verified peers that we have heard directly, a few
-//! in each group of ids.
+//! `node::joining` runs the *rounds* and handles the replies. In each round, the host sends a *digest* (a hash of all
+//! its metadata records) to three peers, and requests the id ranges (*buckets*) that differ. The sync ends after three
+//! consecutive replies with nothing new (fewer with fewer peers), or when the rounds run out. `repair::digests` then
+//! continues at a lower rate.
+//!
+//! A *group* is the hosts that share an id prefix. Requests preferably go to *contacts*: verified peers that we have
+//! heard directly, a few in each group.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -122,9 +125,11 @@ impl InitialSync {
         self.peers_with_our_metadata.clear();
     }
 
-    /// Whether a metadata record need not be relayed. That is so if we first saw its host's session (one run of its
-    /// daemon) before our initial sync ended, and the record already existed when we saw the session. In a cluster-wide
-    /// start, peers fetch such a record in their own syncs.
+    /// Whether a relay should skip this metadata record, because its group has probably fetched it in their own syncs,
+    /// as in a cluster-wide start. A member that has not will request it on the host's next report.
+    ///
+    /// That applies if we first saw the host's session (one run of its daemon) before our sync ended, and the record
+    /// already existed then. Later changes to the metadata are relayed.
     pub fn arrived_during_initial_sync(&self, cx: &GossipContext, record_ref: &RecordRef) -> bool {
         let sync_end_time = if self.is_joining() { cx.now } else { self.ended_at };
         let Some(host) = cx.roster.get(record_ref.id).filter(|host| host.session_first_seen() < sync_end_time) else {
@@ -248,7 +253,8 @@ impl InitialSync {
         }
     }
 
-    /// Picks distinct peers, half of them near recently discovered hosts, preferring contacts.
+    /// Picks up to three distinct peers. The first attempt aims at our own group. Later ones alternate between the
+    /// groups of any live host and of a recently discovered one. Without a contact there, a random host is taken.
     fn choose_sync_peers(&self, cx: &GossipContext, rng: &mut SeededRng) -> Vec<NodeId> {
         let mut peers = Vec::with_capacity(PEERS_PER_ROUND);
         for attempt in 0..4 * PEERS_PER_ROUND {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::model::Timestamp;
 
-/// Maximum tolerated clock skew. Higher numbers are left for superseding forged versions.
+/// How far an incarnation may be ahead of our clock.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(365 * 86_400);
 
 /// Safety margin, because hosts disagree on where the limit is.
@@ -54,12 +54,10 @@ impl IncarnationClock {
         incarnation > self.max_incarnation(now).saturating_add(INCARNATION_LIMIT_MARGIN.as_secs())
     }
 
-    /// Handles a clock jump, and returns the new time for the host to use as its lowest incarnation. Returns `None` if
-    /// the clock was set and has jumped forward by more than half a year: if the new time is wrong, that incarnation
-    /// could exceed the peers' limit.
+    /// Handles a clock jump. Returns the new time, which the host uses as its lowest incarnation. Returns `None` if a
+    /// clock that was set has jumped forward by over half a year, because a wrong time could exceed the peers' limit.
     ///
-    /// In either case, the later of the old and the new time is stored. A backward jump thus returns the new time but
-    /// keeps the old one, which may have been right, so that `max_incarnation` does not fall.
+    /// The later of the two times is always stored, so that a backward jump does not lower `max_incarnation`.
     pub fn handle_clock_jump(&mut self, now: Timestamp, wall_clock_seconds: u64) -> Option<u64> {
         let plausible_limit = self.wall_clock_seconds(now).saturating_add(CLOCK_SKEW_MAX.as_secs() / 2);
         let is_plausible = !self.is_wall_clock_set(now) || wall_clock_seconds <= plausible_limit;

@@ -3,7 +3,7 @@
 use std::env;
 use std::path::Path;
 
-/// Each task of an array becomes a job with its own id. Ids have a fixed length, so a width, as in `%4j`, is dropped.
+/// Job and array ids all become `%j`, since each array task is its own job. Widths, as in `%4j`, are dropped.
 pub(super) fn from_slurm(mut pattern: &str) -> Option<String> {
     let mut log = String::new();
     while let Some((text, rest)) = pattern.split_once('%') {
@@ -28,7 +28,7 @@ pub(super) fn from_pbs(path: &str) -> Option<String> {
         log = log.replace(&format!("${name}"), replacement).replace(&format!("${{{name}}}"), replacement);
     }
 
-    // A colon follows the name of a host.
+    // Other variables and `host:path` have no equivalent.
     if log.contains(['$', ':']) {
         return None;
     }

@@ -27,13 +27,13 @@ enum Rule {
     Flag,
     /// Becomes `-n HOSTS`, or nothing for a single host.
     HostCount,
-    /// Advice, except for the listed values, which describe peermon's default.
+    /// Gives advice, unless the value is listed as peermon's default.
     Advice(&'static str, &'static [&'static str]),
 }
 
 use Rule::{Advice, Flag, HostCount, Value};
 
-/// The names of an option, the options or the `--env` variable of `peermon run` that cover it, and the translation.
+/// Each row has an option's names, the `peermon run` options or `--env` variable that cover it, and its translation.
 const TABLE: &[(&str, &str, Rule)] = &[
     ("--job-name -J pbs:-N", "--name", Value(unchanged)),
     ("--time -t", "--time", Value(|time, _| time_limit(time, 'm'))),

@@ -41,8 +41,8 @@ const SURVEY_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// Each retry costs several syncs, during which the runner launches nothing.
 const RETRIES_PER_SCAN_MAX: usize = 100;
 
-/// Whether a retry is still possible, so that this host needs a runner even if its queue is empty. That takes a marked
-/// attempt that still has its directory and is not *stalled* (queued, but unable to start at present).
+/// Whether this host needs a runner for retries, even if its queue is empty. It does if a marked attempt still has its
+/// directory and is not *stalled* (queued, but unable to start at present).
 pub(super) fn is_any_possible(store: &JobStore) -> io::Result<bool> {
     let host = local_hostname();
     let ids = store.retry_marks(&host)?;
@@ -142,7 +142,7 @@ impl Retries {
 
     /// Fails with [`ErrorKind::InvalidData`] if the job can never be retried.
     fn take_step(&mut self, id: JobId, log: &mut RunnerLog) -> io::Result<()> {
-        // A submission writes the queue file, the mark and the record, in that order.
+        // A queued job may lack its record, which a submission writes after the queue file and the mark.
         let is_in_queue = self.queue.file(id, "").exists();
         let job = match self.store.load(id) {
             Ok(job) => job,

@@ -80,8 +80,9 @@ impl ReservationLedger {
     /// Grants or refuses `request` by its *allotment*, its part in the plan that divides the free resources among the
     /// waiters. A request without a queue `index` comes after all waiters.
     ///
-    /// A request that fits is granted only if the ledger is also *ready* for it. For GPUs, CPUs or memory, the ledger
-    /// needs samples of them, and the holders of lost grants must have had time to ask again, as after a restart.
+    /// A request that fits is granted only if the ledger is also *ready* for it. GPUs, CPUs and memory need a sample
+    /// first. They are also withheld briefly after the daemon starts, and while a job whose grant was lost has priority
+    /// to get it back.
     fn answer_from_plan(
         &mut self,
         now: Timestamp,
@@ -134,11 +135,12 @@ impl ReservationLedger {
         (ClaimAnswer::NotNow(waiters_ahead as u32 | if should_retry_soon { RETRY_SOON_BIT } else { 0 }), details)
     }
 
-    /// The number of earlier waiters that compete with `request`.
+    /// The number of earlier waiters that compete with `request`. It gives the queue position that the user sees and
+    /// adds to the shortfall, but does not decide who gets a grant.
     ///
-    /// A *placeholder* only keeps a position while its other conditions exclude this host. It counts all earlier
-    /// waiters. Another request counts an earlier placeholder until that has claimed again since the request became
-    /// eligible, because the placeholder may have become eligible too.
+    /// A *placeholder* claims nothing. It only keeps its position while a condition, such as low load, excludes this
+    /// host. It counts all earlier waiters. Another request counts an earlier placeholder only if that last claimed
+    /// before the request became eligible: when the load falls, the placeholder may just not have noticed yet.
     fn count_waiters_ahead(&self, request: &Request, index: Option<usize>) -> usize {
         let eligible_since = index.map(|index| self.queue.entries[index].eligible_since);
         let is_competing_entry = |other: &&QueueEntry| match (request.is_placeholder, other.request.is_placeholder) {
@@ -170,7 +172,7 @@ impl ReservationLedger {
         let entry = &self.queue.entries[index];
         let is_refused =
             allotment.wait_reason == Some(WaitReason::NoEligibleHost) || self.is_larger_than_gpu_limit(&entry.request);
-        // A daemon that has just started cannot judge the request yet.
+        // A daemon that has just started cannot judge the request yet, so it does not turn the waiter away.
         let can_set_aside =
             self.may_set_aside_for(now, &entry.request) || now.since(self.started_at) < RESTART_GRACE_PERIOD;
         // The waiter has long asked this host in vain, because nothing became free to set aside.
@@ -218,8 +220,8 @@ impl ReservationLedger {
 
     /// Withdraws a claim, and ends its grant unless a holder on this host has taken it over.
     ///
-    /// With `keeps_position`, the queue entry stays. It remains active only if the waiter still wants resources set
-    /// aside.
+    /// With `keeps_position`, the queue entry stays, as when ssh has failed and the waiter will claim again. Until then
+    /// the plan skips it, unless the waiter still wants resources set aside.
     fn cancel(&mut self, now: Timestamp, request: &Request, keeps_position: bool) {
         self.queue.entries.retain_mut(|entry| {
             let is_cancelled = entry.request.requester == request.requester && entry.request.number == request.number;
