@@ -1,8 +1,13 @@
 //! Encodes and merges *excerpts*: parts of one daemon's own observations of a host.
 //!
-//! Excerpts go to peers that have missed a period, and to the journal of the history file. The `source` of an excerpt
-//! is the peer that it was fetched from, or `None` for this daemon's own. Time is counted in *steps* of 5 s. Readings
-//! are sent per *slot*, the unit in which they are stored: five minutes (a *cell*) or an hour.
+//! `backfill` exchanges excerpts with peers, and `file` stores them in the journal of the history file. When merging,
+//! `source` is the peer that sent the excerpt, or `None` for the journal, and `wanted` is the period that was requested
+//! or that the journal entry covers. A merge fills unknown time, and can correct an outage: if a host seemed down from
+//! 10:00 to 10:20 but itself reports that it was up, its readings replace the outage.
+//!
+//! A host's `presence` lists the *runs* of time in which it was up or down, each with its source. The `coverage` is the
+//! time for which the whole *lab*, meaning all hosts, is known. Time is counted in *steps* of 5 s. Readings are sent
+//! per *slot*, the unit in which they are stored: five minutes (a *cell*) or an hour.
 
 use super::cell::{Cell, Reading, Readings};
 use super::event::{Event, EventKind};
@@ -207,12 +212,14 @@ impl History {
 
     /// Takes the status and readings of `segment` wherever it is more credible. Returns whether there was such a time.
     ///
-    /// Unknown time is always filled, and time in which the host was up is never replaced. Time in which it was down is
-    /// replaced in two cases:
+    /// Unknown time is always filled, and time in which the host was up is never replaced. A stored outage is replaced
+    /// if the host itself reports a departure that was not known. Otherwise `segment` must say that the host was up,
+    /// and one of these must hold:
     ///
-    /// - The host itself reports a departure that was not known.
-    /// - A better witness says that it was up, and the difference is more than two observers' disagreement about the
-    ///   ends of a real outage.
+    /// - The source is the host itself, which may only have been cut off.
+    /// - The outage is the host's account of itself, which may start too early.
+    /// - The source reported the outage too, and `segment` starts within it. An older daemon has a log for each of the
+    ///   host's addresses, and shows the host as down in those that are not in use.
     fn merge_presence(&mut self, id: NodeId, segment: &Segment<'_>, wanted: &Steps, source: Option<NodeId>) -> bool {
         let status = if segment.slots.is_empty() { Status::Down } else { Status::Up };
         let log = &self.logs[&id];
@@ -222,19 +229,13 @@ impl History {
             Status::Unknown => true,
             Status::Up => false,
             Status::Down => {
-                // `run` is the part of a stored outage that `segment` covers. `knows_better` means that a better
-                // witness says that the host was up. The host itself is one, because it may only have been cut off. So
-                // is any source if the outage is the host's own account of itself, which may start too early.
+                // `run` is the part of the outage that `segment` covers.
                 let is_own_account = run.source == Some(id) || self.contact.local_id() == Some(id);
-                // A source may also correct an outage that it reported itself, if the segment starts within that
-                // outage. This is needed because an older daemon has a log for each of the host's addresses, and shows
-                // the host as down in those that are not in use.
                 let is_other_address =
                     run.source == source && presence.at(run.steps.start).steps.start <= segment.steps.start;
                 let knows_better = status == Status::Up && (source == Some(id) || is_own_account || is_other_address);
-                // Two observers differ by a few steps at the ends of a real outage, so an overlap of up to 30 s is not
-                // enough by itself. It counts if the same source supplied the step before it (`is_continued`), or if
-                // the segment extends beyond it on both sides (`is_inside`). The segment is cut at `wanted.end`, so
+                // Two observers differ by a few steps at the ends of a real outage. So `run` must also exceed 30 s,
+                // follow a step from the same source, or lie inside the segment. The segment is cut at `wanted.end`, so
                 // there only the earlier side is tested.
                 let is_continued = presence.at(run.steps.start.saturating_sub(1)).source == source;
                 let is_inside = segment.steps.start < run.steps.start

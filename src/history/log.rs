@@ -1,11 +1,13 @@
-//! The events of one host, and its *presence*: the runs of time in which it was up, down or not observed.
+//! What a daemon stores about one host: its events, and its *presence*, the *runs* of time in which it was up, down or
+//! not observed. [`HostLog::events`] turns the stored events into the list that clients see.
 //!
-//! Events are stored as each *observer* saw them: this daemon, or a peer from which it fetched a period that it had
-//! missed. That peer is the `source` of the run. Observers notice changes at different times, so [`HostLog::events`]
-//! combines their accounts into one.
+//! The stored events can disagree, because they come from several *observers*: this daemon, and the peers from which it
+//! fetched history, including the host itself. A run's `source` is that peer, or `None` for this daemon. For example,
+//! this daemon logs `dead` at 10:00 and `back` at 10:20, and the host then reports that it was up throughout. Clients
+//! see only `unreachable` at 10:00.
 //!
-//! Time is counted in *steps* of 5 s. Observers may differ by `STARTUP_STEPS` (30 s). A host dates its own crash by its
-//! last stored record, which may be five minutes early.
+//! Time is counted in *steps* of 5 s. Observers may differ by 30 s (`STARTUP_STEPS`). A host dates its own crash by its
+//! last stored record, which may be five minutes (`STEPS_PER_CELL`) early.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +19,7 @@ use super::presence::{Presence, Status};
 use super::{STARTUP_STEPS, STEPS_PER_CELL};
 use crate::model::{HostCapacity, HostName};
 
-/// The reasons with which a daemon logs its own death, dated at its last sample.
+/// The reasons of the `dead` event that a daemon logs for its own host when it runs again.
 pub(super) const UNCLEAN_STOP: &str = "crashed or lost power";
 pub(super) const SUSPENDED: &str = "suspended or stalled";
 
@@ -141,8 +143,9 @@ impl HostLog {
 
     /// Corrects a departure if fetched history shows that the host was still up at that time.
     ///
-    /// If the host went down shortly afterwards, the event moves to that time. Otherwise an observer's departure
-    /// becomes `unreachable`, while the host's own account of a shutdown, crash or suspend stays as it is.
+    /// A shutdown, crash or suspend is the host's *own account*. It moves to the time at which the host stopped being
+    /// up if that is at most 5.5 minutes later, and otherwise stays. Any other departure was inferred from silence. It
+    /// moves by at most 30 s, and otherwise becomes `unreachable`.
     fn corrected<'a>(&self, event: Event<'a>) -> Event<'a> {
         let run = self.presence.at(event.step);
         if !event.is_departure() || run.status != Status::Up {
@@ -157,8 +160,7 @@ impl HostLog {
             _ => run.steps.end,
         };
         let next = self.presence.at(end);
-        // The departure is merely early if the host stopped being up within the error of its date. It moves only if the
-        // time before or after that point was fetched, and so had another observer.
+        // The event moves only if the run before or after `end` was fetched, and so had another observer.
         let is_early = if is_own_account {
             end <= event.step + STEPS_PER_CELL + STARTUP_STEPS
         } else {

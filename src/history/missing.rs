@@ -1,4 +1,4 @@
-//! Decides whether a host is dead if it has not been heard since this daemon was stopped, suspended or isolated.
+//! Decides the state of hosts that have not been heard since this daemon was stopped, suspended or isolated.
 //!
 //! Such a host is dead, unless it probably shut down while no peer was listening, as the last desktop does each night.
 //! The decision depends on the *witness*: the daemon, this one or a peer, that last saw the host up. It rests on the

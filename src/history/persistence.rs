@@ -137,7 +137,7 @@ impl History {
         Ok(history)
     }
 
-    /// Reads a saved history, which has no place in time until [`History::resume`].
+    /// Reads a saved history. [`History::resume`] then ties its steps to the clock.
     pub(super) fn load(self, bytes: &[u8]) -> Result<Self, RestoreError> {
         let Header { form } = Reader::new(bytes).serde_value().map_err(|_| RestoreError::Damaged)?;
         let saved = match u8::try_from(form) {

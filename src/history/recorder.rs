@@ -3,9 +3,11 @@
 //! A file is a *snapshot* of the history, followed by a *journal* of later records. A *step* is 5 s, and a *cell* is
 //! five minutes.
 //!
-//! Only the wall clock tells how long a daemon was down, and at boot it may be wrong. The file that a daemon starts
-//! from is therefore kept unchanged, as a copy. When the clock is corrected, or at the next start, the file that fits
-//! it best is used.
+//! Only the wall clock tells how long a daemon was down, and at boot it may be wrong. The daemon therefore keeps an
+//! unchanged copy of the file that it starts from, and uses the file that fits the clock best, both at the start and
+//! after a correction. For example, a host boots with its clock at 1970 and no file fits, so the last one is *set
+//! aside* and the history starts empty. When the clock is set ten minutes later, the daemon restores that file and
+//! appends those ten minutes.
 
 use std::time::Duration;
 
@@ -75,7 +77,7 @@ pub struct Recorder {
     next_snapshot_step: u64,
     /// The step up to which all hosts have been written. `None` if the file needs a snapshot.
     written_end: Option<u64>,
-    /// The earliest step at which events cause a record or, if `written_end` is `None`, the snapshot is written.
+    /// Before this step, new events cause no record. If `written_end` is `None`, the snapshot waits for it too.
     next_event_write_step: u64,
 }
 
@@ -163,7 +165,8 @@ impl Recorder {
         Ok(Some((role, file.restore(empty, self.started_at, age, Some(role) == latest_role)?)))
     }
 
-    /// Follows the wall clock; call it before each sample. After a correction, it uses `read` to date the stored past again.
+    /// Detects a jump of the wall clock; call it before each sample. After a jump, it gets the kept files from `read`
+    /// and rebuilds the history from the one that fits the new time best.
     pub fn follow_clock(
         &mut self,
         now: Timestamp,

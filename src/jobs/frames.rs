@@ -75,7 +75,7 @@ pub(crate) struct JobSpec {
     /// The daemon to ask for the reserved GPUs, which are then hidden from the job.
     #[serde(default)]
     pub hide_reserved_gpus: Option<DaemonLocator>,
-    /// The ticket of any other job. A supervisor of version 1 would fail if it were in [`JobSpec::ticket`].
+    /// The ticket of a job without GPUs. In [`JobSpec::ticket`] it would make a version 1 supervisor fail.
     #[serde(default)]
     pub ticket_without_gpus: Option<ReservationTicket>,
     /// Sent only to a supervisor of [`super::caller::bootstrap::DETACH_PROTOCOL_VERSION`].

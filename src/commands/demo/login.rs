@@ -84,8 +84,8 @@ fn log_in(dir: &Path, arguments: &[OsString], console: &Console) -> io::Result<i
 
 /// The number of the host with this name or address.
 fn find_host(dir: &Path, host: &str) -> Option<usize> {
-    // The size of the demo is not known here, but each host has a directory. If `login` has none, the only host is
-    // `node1`. Otherwise try the names of the largest demo, and check that the matching host exists.
+    // Each host has a directory, which shows that it exists. Host 0 is the collector `login`, except in a demo of one
+    // host, where it is `node1`.
     let count = if dir.join(host_name(0, DaemonCount::MAX)).exists() { DaemonCount::MAX } else { 1 };
     let index =
         (0..count).find(|index| host_name(*index, count) == host || host.parse() == Ok(loopback_address(*index)))?;

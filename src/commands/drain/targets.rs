@@ -84,9 +84,8 @@ pub(super) fn find_host<'a>(target: &str, table: &'a HostTable) -> Option<&'a Ho
     rows.min_by_key(|host| (!host.state.is_available(), host.state == HostState::Left))
 }
 
-/// Fails if hosts are named and none is in the table. Unknown hosts beside known ones pass, unless one is a whole
-/// argument in `args` and resembles no known host, which suggests a word of an unquoted reason. `args` is `None` if the
-/// command line cannot hold such a reason.
+/// Fails if hosts are named and none is in the table. It also fails if a host is a whole argument in `args` and
+/// resembles no known host, which suggests an unquoted reason. `args` is `None` if there can be no such reason.
 pub(super) fn check_any_host_known(
     hosts: &[SshHost],
     table: &HostTable,

@@ -123,7 +123,7 @@ impl Submission {
         }
     }
 
-    /// Prepares the job for the queue. A forwarded agent is left out, so that no job works only until its user logs out.
+    /// Prepares the job for the queue. A forwarded agent is left out, because it disappears when the user logs out.
     pub(super) fn into_unattended(mut self) -> Self {
         if SshAgentState::detect() == SshAgentState::Forwarded {
             self.environment.retain(|(name, _)| name != AGENT_VAR);
@@ -154,7 +154,7 @@ impl Submission {
         Ok(child)
     }
 
-    /// Adopts the submitter's directory. Only a relative path to ssh or its configuration needs it, and ssh reports that.
+    /// Enters the submitter's directory, or else `/`. Only relative paths to ssh or its configuration depend on it.
     pub fn enter_directory(&self) {
         let _ = env::set_current_dir(self.current_directory.as_deref().unwrap_or("/".as_ref()))
             .or_else(|_| env::set_current_dir("/"));

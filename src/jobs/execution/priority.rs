@@ -72,8 +72,8 @@ impl JobPriority {
     pub fn apply_nice(&self, requested: u8) -> io::Result<()> {
         if self.min_nice > 0 {
             setpriority_process(None, getpriority_process(None)?.max(self.min_nice.into()))?;
-            // Start a session, because the session's nice value is set below only if this process leads it. The call
-            // fails if the process already does, which is the case unless the login shell has forked.
+            // Only a session leader sets the session's nice value below, so become one. The call fails harmlessly if
+            // this process already leads its session.
             let _ = setsid();
         }
 

@@ -1,7 +1,7 @@
 //! Decides when `peermon workers` retries the hosts that have refused its login.
 //!
-//! Sites ban a client that repeats such logins often, so all these hosts share one retry. It is due after five minutes,
-//! and the pause doubles up to an hour. There is no retry until some login has worked.
+//! All these hosts share one retry, because sites ban clients after many refusals. It is due after five minutes, and
+//! the pause doubles up to an hour. There is no retry until some login has worked.
 
 use std::collections::BTreeMap;
 

@@ -130,7 +130,7 @@ pub(crate) struct ReservationRequester {
     is_registered: bool,
     /// Why the last round failed.
     wait_reason: Option<WaitReason>,
-    /// When the request first avoided a host on which it had failed. After 10 s, its user's later requests may try.
+    /// When the request first avoided a host that failed it. After 10 s, later requests stop waiting behind it.
     avoiding_hosts_since: Option<Timestamp>,
     /// The hosts whose last claim also described the job, which older daemons do not understand.
     hosts_sent_claim_details: BTreeSet<NodeId>,

@@ -137,8 +137,8 @@ impl Delays {
         }
     }
 
-    /// Notes that a job of the group has left the queue while it had a launch process, as when it starts. Unless the
-    /// group is delayed, this forgets its failures.
+    /// Forgets the group's failures, unless it is delayed. The queue calls this when one of the group's jobs has
+    /// probably started.
     pub fn record_progress(&mut self, group: u64) {
         if self.cause(group).is_none() {
             self.groups.remove(&group);

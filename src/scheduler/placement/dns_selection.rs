@@ -15,7 +15,7 @@ use crate::model::{HostState, HostView, NetworkList, NodeId, SeededRng, is_adver
 /// The size from which a host counts as a server.
 pub const SERVER_CPUS_MIN: u32 = 32;
 
-/// The limits of a name without a count.
+/// The limits if `count` is `None`.
 const AUTOMATIC_COUNT_MAX: usize = 16;
 const AUTOMATIC_COUNT_MIN: usize = 2;
 
@@ -34,7 +34,7 @@ pub enum AddressFamilies {
 /// The parameters of the selection.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DnsSelection {
-    /// The number of hosts, or `None` to let it follow the lab.
+    /// The number of hosts, or `None` to choose it automatically.
     pub count: Option<usize>,
     /// A published host is kept while its cost exceeds the tie limit of the worst replacement by at most this fraction.
     pub hysteresis: f64,

@@ -1,10 +1,15 @@
 //! Decides which hosts are *tied* with the cheapest, and takes them in the caller's order of preference.
 //!
-//! Small differences in cost should not send everyone to one host. A host is tied in any of three ways:
+//! `rank` and the DNS selection use this, so that small differences in cost do not send everyone to one host. A host is
+//! tied in any of three ways, of which the last two apply only under `balanced`:
 //!
 //! - Its cost is within the tolerance of the cheapest host's.
 //! - Its *tie cost*, the cost without the advantages of mere size, is within the tolerance of the cheapest host's.
 //! - Only *stray tasks* keep it out: up to half a task per CPU more than the cheapest host has.
+//!
+//! The `balanced` cost is `(load + 1) / CPUs + 1 GiB / available memory`. An idle host with 16 CPUs and 16 GiB costs
+//! 0.125, and one with 8 CPUs and 4 GiB costs 0.375. That is beyond the default tolerance of 0.1, but both have a tie
+//! cost of 0.25.
 //!
 //! A host's *speed class* is 0 for the fastest clock, and one more for each step of 15% down.
 
@@ -16,8 +21,8 @@ use super::rank::RankedHost;
 use crate::facts::physical_cores;
 use crate::model::SeededRng;
 
-/// The smallest hosts, up to this share of the CPUs of mostly idle hosts, get no tie cost unless they are faster than
-/// the cheapest. The larger hosts have enough room for a class of students.
+/// The smallest hosts get no tie cost, unless they are faster than the cheapest. Together they have at most this share
+/// of the CPUs of mostly idle hosts, so the larger ones have room for a class of students.
 const SMALL_HOSTS_CPU_PERCENT: u64 = 20;
 
 /// The memory cost of 4 GiB. Most work fits in that, so more memory does not lower the tie cost.

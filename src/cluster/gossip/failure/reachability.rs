@@ -3,6 +3,10 @@
 //! A peer is *unreachable* if it shows a sign of life, such as a relayed report, from after it stopped answering our
 //! pings. Until then it is only *unresponsive*, since it may have crashed. Unreachable peers are excluded from failure
 //! detection and repair, and are pinged occasionally to detect recovery. T is the report interval.
+//!
+//! A *check* sends up to eight pings within a second, for example to a host that we begin to watch for crashes. If an
+//! unsuspected host answers none, but a peer relays a report that it made 5 s later, it is unreachable. We may then
+//! check up to 64 other peers, because the same fault could hide them too.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -48,7 +52,7 @@ pub(crate) struct Reachability {
     active_ping_checks: BTreeMap<NodeId, (Timestamp, u8)>,
     /// Unreachable peers and when each was last pinged.
     unreachable_peers: BTreeMap<NodeId, Timestamp>,
-    /// Peers heard only indirectly, and their deadlines for answering our pings.
+    /// When each check from `check_outbound_reachability` is decided.
     reply_deadlines: BTreeMap<NodeId, Timestamp>,
     next_ping_at: Option<Timestamp>,
     last_silent_peer_scan_at: Option<Timestamp>,
@@ -118,8 +122,7 @@ impl Reachability {
         out.push(Effect::InvalidateLiveSet);
     }
 
-    /// Pings the peers that were not just heard, because one broken path suggests others. Their next records then
-    /// reveal which are unreachable.
+    /// Checks the peers that were not just heard. Their next records then reveal which are unreachable.
     fn ping_silent_peers(&mut self, cx: &GossipContext, out: &mut Effects) {
         let delay = cx.settings.interval.max(SILENT_PEER_SCAN_INTERVAL_MIN);
         if self.last_silent_peer_scan_at.is_some_and(|swept_at| cx.now.since(swept_at) < delay) {
@@ -152,9 +155,8 @@ impl Reachability {
         }
     }
 
-    /// Checks a live peer that may not hear us. Unlike `start_ping_check` alone, this decides after `PING_TIMEOUT`
-    /// without waiting for a later sign of life: the peer is unreachable if it has not answered, but has published a
-    /// record since the first ping.
+    /// Checks a live peer that may not hear us, and decides after `PING_TIMEOUT`. The peer is unreachable if it has not
+    /// answered by then, but has published a record since the first ping.
     pub fn check_outbound_reachability(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         let is_already_tracked = self.is_unreachable(id) || self.reply_deadlines.contains_key(&id);
         if cx.live_set.is_live(id) && id != cx.local_id && !is_already_tracked {

@@ -203,8 +203,8 @@ impl SuspicionChecks {
             return;
         }
 
-        // Extend an expired check while an unrefuted suspect was heard within `retention`. This uses the median T,
-        // which the suspect cannot inflate.
+        // An expired check continues until an unrefuted suspect has been silent for `retention`. This uses the median
+        // T, which the suspect cannot inflate.
         let retention = (cx.live_set.median_interval * RECENTLY_HEARD_WINDOW_PERCENT / 100).max(CHECK_LIFETIME);
         let expired_ids: Vec<NodeId> =
             self.checks.iter().filter(|(_, check)| check.expires_at <= cx.now).map(|(id, _)| *id).collect();

@@ -31,13 +31,10 @@ pub(crate) fn check_admission(
 ) -> AdmissionDecision {
     let host = cx.roster.get(record.id());
     let expiry = cx.expiry_thresholds_of(record.id());
-    // `is_live` describes what we have stored: our records of the host are too recent for it to count as dead. Only
-    // their age matters, so a suspected host can be live.
+    // `is_live` depends only on the age of our stored records, so a suspected host can be live.
     let is_live = host.is_some_and(|host| {
         host.newest_record_at().is_some_and(|created_at| cx.now.since(created_at) <= expiry.dead_age())
     });
-    // `time_since_alive` describes what we have received: the age of the host's youngest record in this datagram. If
-    // the host is not live, its metadata and reports are admitted only if this age is low enough.
     let time_since_alive = cx.now.since(last_alive_time);
     // Incarnations start as the Unix time. One that is over a year ahead is refused if our clock is set, so that a host
     // can always supersede a forged record of itself.

@@ -94,9 +94,8 @@ fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console
     atomic_file::write_unsynced(&path, &text).map_err(|error| failure_from_write_error(&path, &error))?;
     remove_expired_choice_files(directory, &pid_namespace, &path);
 
-    // If the settings of the chosen host and those of the bare alias both find a running ControlMaster, the
-    // `ControlPath` is taken not to depend on the host. ssh then uses that connection and ignores the pick. Otherwise
-    // record the choice, which may add pending load and store the sticky host.
+    // Record the choice, unless ssh will ignore it and use a running ControlMaster. That is assumed if both the chosen
+    // host and the bare alias find a master, because the `ControlPath` then seems not to depend on the host.
     let will_ssh_ignore_choice =
         destination.settings.config.has_control_master && ssh.config_for(ssh.alias, &[]).has_control_master;
     if will_connect
