@@ -113,7 +113,7 @@ impl CachedFile {
         self.missing_since.is_some()
     }
 
-    /// Whether a read that may not block gives the right result.
+    /// Whether reading can skip `open`: the file is open or missing.
     pub fn is_nonblocking(&self) -> bool {
         self.open_file.is_some() || self.is_missing()
     }

@@ -1,4 +1,4 @@
-//! The checks of `peermon doctor` that the daemon responds and that no other user holds its client port.
+//! Lets `peermon doctor` check that the daemon responds, and that no other user holds its client port.
 //!
 //! A *deployed* daemon is one that `peermon net up` started. A *private* daemon is any that runs under a user's own
 //! account.

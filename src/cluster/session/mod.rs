@@ -279,8 +279,8 @@ impl Session {
     /// Starts a new session, generated from system entropy. Datagrams for the old one are no longer accepted.
     ///
     /// There is no grace period: a machine restored from a snapshot has outdated replay windows, so captured datagrams
-    /// would be accepted again. Repair recovers what is lost until peers learn the new session, and this host's next
-    /// message makes them request its metadata.
+    /// would be accepted again. This host's next message makes peers request its metadata, which has the new session.
+    /// Gossip repairs any losses meanwhile.
     pub fn start_session(&mut self, _now: Timestamp, keys: impl Into<SessionKeys>) {
         self.key_cache = PairwiseKeyCache::default();
         self.keys = keys.into();

@@ -157,7 +157,7 @@ fn empty_list_message(args: &JobsArgs) -> &'static str {
     }
 }
 
-/// A list without a selection reads every record, so it also removes what has expired.
+/// Finds the jobs to list. Without JOB arguments or `--failed`, also removes expired records.
 fn select_jobs(session: &JobSession, args: &JobsArgs) -> Result<Selection, Failure> {
     // Root may give the ids of other users' jobs on this host. They are shown only if every argument is such an id.
     if let Some((snapshot, own_words)) = other_users::select(session, &args.jobs)
@@ -189,7 +189,7 @@ fn record_details(store: &JobStore, job: &Job, has_been_rerun: bool) -> Option<D
     let usage = end.and_then(|end| end.usage);
     // The time at which a lost job stopped is unknown.
     let stopped_at = (job.summary.state != JobState::Lost).then(|| end.map_or_else(clock::wall_seconds, |end| end.at));
-    // The next attempt may be newer than the list.
+    // A retry may have been submitted since the listing.
     let is_retry_pending = matches!(job.summary.state, JobState::Failed | JobState::Lost)
         && !has_been_rerun
         && (store.may_be_retried(record) || store.next_attempt(record).is_some());

@@ -40,7 +40,7 @@ enum OutputState {
 /// Prints every log that it can, and fails if there is one that it cannot.
 pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
     let session = JobSession::open(&args.client, console)?;
-    // Restart the queue's stalled jobs. A long queue that is running has none, and would be slow to list.
+    // Restart stalled jobs. Skip this for a long queue that is running normally, because listing it is slow.
     if !detached::has_long_running_queue(&session.store) {
         session.resume_stalled_jobs();
     }

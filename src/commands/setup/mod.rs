@@ -73,7 +73,7 @@ impl PortsInUse {
         [port.get(), port.next_port()].iter().any(|port| self.udp.contains(port))
     }
 
-    /// The first free ports among the user's candidates. Those of a `net up` network count as taken even if it is
+    /// The first free ports among the user's candidates. A `net up` network's ports count as taken, even if it is
     /// stopped or on other hosts.
     fn free_user_ports(&self) -> Ports {
         let uid = privileges::current_uid();
@@ -229,7 +229,7 @@ fn print_next_steps(daemon_scope: DaemonScope, seeds: &[String], console: &Conso
     Ok(Exit::Success)
 }
 
-/// Fails if a seed that does not gossip with this host has an invitation open. It is up, so waiting would not help.
+/// Fails if the silent seed is running `peermon invite`. The seed is then up, so waiting would not help.
 fn reject_unused_invitation(seed: &str, scope: DaemonScope) -> Result<(), Failure> {
     if !HostAddress::parse(seed, Port::GOSSIP).is_ok_and(|address| is_inviting(&address)) {
         return Ok(());

@@ -92,8 +92,8 @@ fn execute(
     let console = launcher.console();
     let environment = &launcher.query().settings.environment;
     let is_watched = args.verbose || console.is_stderr_terminal();
-    // Name the host to a watching user, and for a shell without a terminal, which shows no prompt. With -T, a script
-    // expects silence.
+    // Name the host to a watching user. Otherwise name it only for a shell, which may show no prompt, unless -T
+    // is given.
     let should_name_host =
         is_watched || args.command.is_empty() && starts_command_or_shell(args) && !args.ssh.no_terminal;
 

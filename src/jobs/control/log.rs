@@ -24,7 +24,7 @@ pub(crate) fn copy_and_follow(
     output: &mut impl Write,
     mut should_keep_following: impl FnMut() -> bool,
 ) -> io::Result<()> {
-    // The loop reports a file that cannot be read.
+    // Ignore errors here; the loop reports an unreadable file.
     let mut offset = last_lines.and_then(|count| offset_of_last_lines(path, count).ok()).unwrap_or(0);
     loop {
         // Asked first, so that the last pass sees the last line.
@@ -79,7 +79,8 @@ const ERROR_TRAILERS: &[&str] = &[
     "Execution halted",
 ];
 
-/// The last line that has text, without colours or the earlier states of a progress bar. peermon's own notices do not count.
+/// The last line with text, without colours or a progress bar's earlier states. Skips peermon's notices and
+/// `ERROR_TRAILERS`.
 pub(crate) fn last_line(path: &Path) -> Option<String> {
     let offset = nfs::metadata(path).ok()?.len().saturating_sub(BLOCK_BYTES);
     let mut bytes = Vec::new();

@@ -12,7 +12,7 @@ use crate::os::process::tool;
 /// A queue of this length is probably left unattended.
 const HINT_JOBS_MIN: usize = 20;
 
-/// Exists in a queue that has been that long.
+/// Marks a queue that has reached `HINT_JOBS_MIN` jobs.
 const HINT_FILE: &str = "reboot-hint";
 
 pub(crate) struct Crontab(Vec<u8>);

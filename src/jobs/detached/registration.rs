@@ -28,7 +28,7 @@ pub(super) struct DaemonRegistration {
 }
 
 impl DaemonRegistration {
-    /// Sends the changes, and returns the jobs whose turn it is. `jobs` have their shapes, and are in the order of submission.
+    /// Sends the changes, and returns the jobs whose turn it is. `jobs` holds ids and shapes, oldest first.
     pub fn update(
         &mut self,
         daemon: &SavedDaemonSelector,

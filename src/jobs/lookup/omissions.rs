@@ -1,4 +1,5 @@
-//! Warns of the failures, and possible failures, that a selection leaves out.
+//! Warns when a job command, such as `wait` or `rerun`, skips jobs that have failed or may have. The user could
+//! otherwise conclude that all went well. The callers find those jobs; this module only words the warnings.
 
 use super::session::JobSession;
 use super::survey::Job;
@@ -9,7 +10,8 @@ use crate::os::shell;
 /// For more jobs, a warning gives the command that lists them.
 const LISTED_IDS_MAX: usize = 20;
 
-/// An *earlier batch* has the jobs whose name the user has since reused. `words` are the command's JOB arguments.
+/// Warns of failures in *earlier batches*. If a job named `train` fails, and the user sees that and submits another
+/// `train`, then `wait train` selects only the second. `words` are the command's JOB arguments.
 pub(super) fn warn_of_earlier_failures(session: &JobSession, ids: &[JobId], words: &[String]) {
     let remedy = match ids.len() {
         0 => return,
@@ -23,6 +25,7 @@ pub(super) fn warn_of_earlier_failures(session: &JobSession, ids: &[JobId], word
     session.console.warn(format_args!("left out {} failed {remedy}", ids.len()));
 }
 
+/// Warns of recent failures that the user has not seen. `wait --all` skips them, because they have already ended.
 pub(crate) fn warn_of_unseen_failures(session: &JobSession, ids: &[JobId]) {
     let command = match ids.len() {
         0 => return,

@@ -1,8 +1,11 @@
-//! The hosts that have *declined* a user's jobs because several had failed there: one file for each, in `avoided` below
-//! the job records.
+//! Remembers the hosts that *decline* a user's jobs for a while, because several have failed there. The host search
+//! writes one file per host, in `avoided` below the job records. If a write fails, the host is asked again.
 //!
-//! The files let `peermon jobs` warn the user, and spare other jobs the login. If a write fails, the host is asked
-//! again.
+//! Suppose that lab3 declines a job for three minutes. The user's other sweep jobs skip lab3 without logging in until
+//! the entry's `until`, which is at most a minute away. The entry stays *recent* for 30 minutes after that, and
+//! `peermon jobs` warns of it for a day. A foreground job that succeeds on lab3 removes the entry.
+//!
+//! A host that cannot start a queued job may also get an entry, without a pause.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -70,10 +73,11 @@ impl AvoidedHosts {
         }
     }
 
-    /// Stops warning of a host that has started a job. A recent entry is kept, because that job may still fail.
+    /// Ends the warning about a host that has started a detached job. A recent entry is only marked, because that job
+    /// may still fail.
     ///
-    /// `until_at_login` is [`Avoidance::until`] from before the job was sent. If the host has declined another job
-    /// since then, the warning stays.
+    /// `until_at_login` is [`Avoidance::until`] from before the job was sent. If the entry has a later one, the host
+    /// has declined another job meanwhile, and nothing changes.
     pub fn mark_used(&self, host: NodeId, until_at_login: Option<u64>) {
         match self.read(host) {
             Some(entry) if Some(entry.state.until) > until_at_login => {}

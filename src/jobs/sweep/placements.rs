@@ -36,10 +36,10 @@ const PLACEMENTS_BYTES_MAX: u64 = 256 * 1024;
 /// How far a job had got when its line was written.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Stage {
-    /// Its submitting process stays, and adds another line after a success. A job that stops without one has failed.
+    /// A foreground job was sent. If it stops without a later `Succeeded` line, it has failed.
     Sent,
     Succeeded,
-    /// Its record will have the result, if the home directory is shared.
+    /// The job's record will have the result, if home directories are shared.
     Detached,
 }
 

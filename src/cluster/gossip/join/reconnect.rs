@@ -14,10 +14,10 @@ use crate::cluster::rate_limit::TokenBucket;
 /// Peers that retry each absent host. One of them may be unreachable or absent too.
 const RECONNECTORS_PER_ABSENT_HOST: usize = 2;
 
-/// Retry period. Two peers half a period apart leave over a second of the two-second rejoin target for the sync.
+/// Initial retry period. Two peers alternate, one every 450 ms, so that a host can rejoin within two seconds.
 const RETRY_INTERVAL: Duration = Duration::from_millis(900);
 
-/// The period grows to the absence divided by this: unchanged for an hour, under ten seconds after a night. Each hello
+/// After an hour, the period is the absence divided by this: 9 s after ten hours. Retries slow down because each hello
 /// to a powered-off host causes an ARP or neighbour discovery broadcast.
 const ABSENCE_TO_RETRY_DELAY_RATIO: u32 = 4_000;
 

@@ -107,7 +107,7 @@ impl Node {
                     )
                 });
                 if is_deferred {
-                    // The relay looks the record up when it sends, by which time the validation has ended.
+                    // Queue the held record anyway. The relay reads it from the table after the address check.
                     if is_from_origin {
                         outcome.records_to_relay.push(record_ref);
                     }
@@ -198,8 +198,8 @@ impl Node {
             if is_suspicion {
                 self.handle_received_suspicion(now, id);
             } else if merge_result == MergeResult::New {
-                // Take the record as a sign of life, unless another host suspected `id`. A peer may have withheld a
-                // crashed host's last report, which must not make its watchers classify it as alive but unreachable.
+                // Take the record as a sign of life, unless another host suspected `id`. The record may then be a
+                // crashed host's last report, delayed by a peer. That host must not count as alive but unreachable.
                 if previous_accuser.is_none_or(|accuser| accuser == self.components.local_host.id()) {
                     self.record_host_alive(now, id, created_at);
                 }
@@ -262,8 +262,8 @@ impl Node {
                 }
                 true
             }
-            // The suspicion may be a replay, so it is dropped. The suspect's watchers may have accepted it, so one of
-            // them may be sent the latest report, with which it renews the suspicion or learns that the host is alive.
+            // Drop the suspicion, which may be a replay. The hosts that watch the suspect may have accepted it, and
+            // would then raise no other. The latest report lets one of them renew or withdraw it.
             Authenticity::Stale => {
                 self.with_components(now, |components, cx, out| {
                     components.suspicions.send_report_to_watcher(cx, id, out)

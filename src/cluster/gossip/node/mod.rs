@@ -174,8 +174,8 @@ impl Node {
         out.append(&mut self.out);
     }
 
-    /// Notes a datagram from a daemon that this one cannot talk to. If that is a seed or a former peer, this host is not
-    /// the last one running, and the next tick may find it isolated.
+    /// Notes a datagram with another key, network name or wire version. If it comes from a seed or an absent peer, this
+    /// host is not the last one running, so silence counts as isolation again.
     pub fn record_incompatible_sender(&mut self, source: IpAddr) {
         let NodeComponents { discovery, reconnector, .. } = &mut self.components;
         if discovery.is_last_host
@@ -185,8 +185,8 @@ impl Node {
         }
     }
 
-    /// Chooses the time of the next tick. Waking costs more than most timers' work, so a timer that may already run
-    /// does so now, while the process is awake.
+    /// Chooses the time of the next tick. Some timers may run early, within a window. If one has opened, the tick is
+    /// due now, which saves a wake-up.
     fn schedule_tick(&mut self, now: Timestamp) -> Timestamp {
         if self.components.tick_window_start() <= now {
             return now;
@@ -290,9 +290,11 @@ impl Node {
                     components.relay.enqueue_for_relaying(cx, sender.member, bits, urgency, &outcome.records_to_relay);
                 });
             }
+            // Records from a relay. They are not forwarded again.
             Message::Bundle { records } => {
                 self.merge_records(now, sender, queue_delay, records);
             }
+            // The reply to our request for reports or metadata.
             Message::Found { records } => {
                 let outcome = self.merge_records(now, sender, queue_delay, records);
                 self.record_sync_response(now, sender, outcome.new_metadata_count);
@@ -356,6 +358,7 @@ impl Node {
                 }
                 self.send(now, self.context(now).reply_destination(sender), Message::Pong { token });
             }
+            // A request to probe a third host for the sender. `Answer` is the reply.
             Message::Inquire(inquiry) => {
                 self.handle_probe_request(now, self.context(now).reply_destination(sender), inquiry)
             }

@@ -2,9 +2,12 @@
 //! suspicions. A *suspicion* is the claim of an *accuser* that a host has crashed. It normally comes from one of the
 //! three hosts that follow the suspect in id order (its ring successors), which watch it.
 //!
-//! A metadata record is signed with the session key, which `address` and `corroboration` bind to the host. Each report
-//! reveals the next link of a hash chain anchored in the metadata. Its content is verified by the following report, so
-//! tampering by a relay is detected one report later, unless the relay already has that report and no other copy arrives.
+//! The node calls this before it merges a record. Metadata is signed with a key that it carries itself; the modules
+//! `address` and `corroboration` check whose key that is. The metadata also holds the start of a hash chain.
+//!
+//! Each report reveals the chain's next link, and has a MAC keyed by the link after that. Report 8 therefore shows
+//! whether a relay altered report 7. A relay that already has report 8 can forge that MAC, and is caught only if the
+//! owner's own copy arrives.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -36,7 +39,7 @@ const TOKENS_PER_SIGNATURE_CHECK: u32 = 300;
 /// Maximum number of rate-limited members.
 const RATE_LIMITED_MEMBERS_MAX: usize = 16_384;
 
-/// A copy of a suspicion that is this much younger cannot be explained by rounding.
+/// The most by which rounding can make a copy of a suspicion look younger.
 const AGE_ROUNDING_ERROR_MAX: Duration = Duration::from_millis(500);
 
 /// Verifies records and tracks each peer's hash chain.
