@@ -67,7 +67,7 @@ impl ReservationTicket {
         Self { daemon, request, acceptable_gpus, count, devices, by_uuid, job }
     }
 
-    /// A ticket that reserves nothing, for the job of an older caller, which sends one only with GPUs.
+    /// A ticket that reserves nothing. Older callers send no ticket for a job without GPUs.
     pub(super) fn default_for_older_caller(daemon: DaemonLocator) -> Self {
         Self::new(daemon, job_of_older_caller(), None, false)
     }

@@ -1,9 +1,8 @@
 //! Encodes a holder's request and its answer in the client protocol, and the list of GPU processes. A *holder* is the
 //! process that keeps a reservation alive while its job runs.
 //!
-//! Masks have one bit for each of 16 GPUs. The next bit, `Claim::JOB_SLOT`, stands for a job without GPUs. The
-//! comparisons below therefore test bits: a mask below `JOB_SLOT` has only GPU bits, and `<=` also allows the job
-//! slot's bit alone, but not together with a GPU.
+//! Masks have one bit for each of 16 GPUs. The next bit, `Claim::JOB_SLOT`, stands for a job without GPUs. So
+//! `< JOB_SLOT` accepts only GPU bits, and `<= JOB_SLOT` also accepts that bit alone.
 
 use crate::model::Claim;
 use crate::model::cbor::{CborError, Reader, Writer};

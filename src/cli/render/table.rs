@@ -278,8 +278,8 @@ fn format_gpu_counts(host: &HostView) -> String {
     }
 }
 
-/// The state. For a live host, `drained` takes precedence over its worst problem, and that over `collector` or `up`. A
-/// collector accepts no work anyway, so it is never shown as drained.
+/// A live host shows the first that applies: `drained`, its worst problem, `collector` or its state. A collector
+/// accepts no work anyway, so it never shows `drained`.
 fn state_cell(host: &HostView) -> Cell {
     let emphasis = match host.state {
         HostState::Fresh => Emphasis::Plain,

@@ -51,7 +51,7 @@ struct DemoJob {
     time_limit_seconds: Option<u32>,
 }
 
-/// A demo has the running jobs whose hosts all exist. A waiting job asks for those of its hosts that do.
+/// A running job is omitted if the demo lacks one of its hosts. A waiting job requests fewer.
 static JOBS: LazyLock<Vec<DemoJob>> = LazyLock::new(all_jobs);
 
 fn all_jobs() -> Vec<DemoJob> {
@@ -88,7 +88,7 @@ fn all_jobs() -> Vec<DemoJob> {
     jobs
 }
 
-/// Whether the jobs keep this GPU of host number `host` busy or idle. `None` if no job concerns it.
+/// Whether a job computes on this GPU of host number `host`. `None` if no job names it.
 pub(super) fn is_gpu_busy(host: usize, gpu: u32) -> Option<bool> {
     jobs_on_gpu(host, gpu).map(|job| job.activity == JobActivity::Computing).max()
 }

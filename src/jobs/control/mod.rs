@@ -29,7 +29,7 @@ enum Request {
     Jobs { action: Action, jobs: Vec<TargetJob>, store: OsString, daemon: Option<DaemonLocator> },
     /// The reply is the file, and whatever is appended to it while `writer` runs.
     Log { path: OsString, writer: Option<HostProcess> },
-    /// Like [`Request::Log`], from the last lines on. An older peermon rejects this, where it would ignore a new field.
+    /// Like [`Request::Log`], for the last lines. It is separate because an older peermon would ignore a new field.
     LogTail { path: OsString, writer: Option<HostProcess>, lines: u64 },
     /// The reply is the host's note about a running job, if it has one. With the `pid` of the job's supervisor, it is
     /// [`LiveDetails`] as JSON, except from an older peermon.

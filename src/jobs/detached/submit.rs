@@ -1,8 +1,9 @@
 //! Submits a detached job (`run --detach`).
 //!
-//! Normally the job is checked and saved in the queue, whose background process, the *runner*, launches it later. If
-//! the job may not wait, or its login needs the user, the launch is *attended* instead: this command stays until the
-//! job has started.
+//! Normally the job is checked and saved in the queue, whose background process, the *runner*, launches it later. The
+//! launch is *attended* instead if the job may not wait, if its login needs the user, or if ssh cannot find the host or
+//! account. This command then stays until the job has started. The last two cases are errors with `--retries`,
+//! because later attempts are unattended.
 //!
 //! A job on several hosts has a *coordinator*: the process that launches it, which keeps running on this host.
 
@@ -36,7 +37,7 @@ use crate::os::process::context::ProcessContext;
 use crate::os::{clock, logind};
 use crate::scheduler::reservation::waiter::WaitLimit;
 
-/// A busy runner can register itself again before its successor does.
+/// Attempts to replace a runner. The old one may register itself again before the new one does, and then stays.
 const RUNNER_REPLACEMENTS_MAX: usize = 5;
 
 /// The command line that describes a job.
@@ -217,7 +218,7 @@ fn enqueue(
         }
     }
 
-    // Pass the Kerberos ticket again, because a runner that has just started only logs a failure to copy it.
+    // A new runner copies the Kerberos ticket itself, but only logs a failure. Copy it again, to warn the user.
     pass_ticket_to_runner(queue, true, console);
     store.expire_saved_submissions_if_due();
     report_resumed_jobs(resumed_count, console);
@@ -244,7 +245,8 @@ fn needs_new_runner(pid: i32, submission: &Submission, may_start_locally: bool) 
     if !own.includes(&runner) || runner.includes(&own) && !is_other_release {
         return false;
     }
-    // The queue must not move from a login to a desktop or service, with which it would end.
+    // A runner that starts in a systemd unit (a desktop or service) ends with that unit. If this process is in one,
+    // replace the runner only if the old one is in a unit too, or the new one can leave it.
     !logind::is_in_unit("self") || logind::is_in_unit(&pid.to_string()) || logind::can_leave_unit()
 }
 
@@ -307,7 +309,7 @@ pub(super) fn store_job(submission: &Submission, store: &JobStore, queue: &Queue
     result
 }
 
-/// Even after a failure the record may exist, if a simultaneous rerun has created it.
+/// Removes the job's other files unless its record exists, which a simultaneous rerun may have created.
 fn discard_unless_recorded(record: &JobRecord, store: &JobStore, queue: &Queue) {
     if !nfs::exists(&store.dir(record.id)) {
         queue.remove(record.id);

@@ -100,7 +100,7 @@ fn sync() -> io::Result<()> {
     Ok(())
 }
 
-/// Syncs the log, and says in `end` why it is incomplete, or else whether a failed job had lost its Kerberos ticket.
+/// Syncs the log, and adds any write error to `end`. Without one, a failed job reports an expired Kerberos ticket.
 pub(crate) fn finish(end: &mut EndRecord) {
     let _ = sync();
 

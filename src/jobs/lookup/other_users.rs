@@ -1,4 +1,4 @@
-//! Finds the jobs of other users that root names. Only a whole id selects one, and only on this host.
+//! Lets root select other users' jobs, but only by a whole id and only on this host.
 
 use super::session::{JobSession, JobSnapshot};
 use crate::model::job::JobId;

@@ -3,8 +3,8 @@
 //! After t seconds a placement counts as e^(-t/60). This mirrors the rise of the kernel's 1-minute load average, so
 //! load + pending stays constant while the job starts.
 //!
-//! A host file may be used for seconds or never, so its slots count only for [`PARALLEL_START_TIME`]. After that, the run
-//! queue shows the job if it runs.
+//! A request with several jobs on one host, such as an MPI host file, is a *parallel job*. It may run for seconds or
+//! never, so it counts only for [`PARALLEL_START_TIME`]. After that, the host's run queue shows it if it runs.
 //!
 //! Users can report jobs that they never start, so the effect of one user's placements on other users is capped.
 //! docs/security.md lists the limits.
@@ -21,8 +21,8 @@ const DECAY_TIME_CONSTANT: Duration = Duration::from_secs(60);
 /// The time for a launcher to log in, and for the run queue's average to show its ranks.
 pub const PARALLEL_START_TIME: Duration = Duration::from_secs(12);
 
-/// What a parallel job counts as once `PARALLEL_START_TIME` has passed. This occupies no CPU, but sends the next job to
-/// an equally good host, in case this one starts late.
+/// After `PARALLEL_START_TIME`, a parallel job counts as at most this many jobs on a host. The next job then prefers an
+/// otherwise equal host, in case the parallel job starts late.
 pub(super) const TRACE_JOB_COUNT: f64 = 0.1;
 
 /// Cap on pending jobs per core as seen by the user who placed them, so that a mistake does not keep that user off a
@@ -38,8 +38,8 @@ const OTHER_USERS_JOBS_PER_CORE_MAX: f64 = 1.0;
 const JOB_TOKEN_BUCKET_CAPACITY: f64 = 16.0;
 const JOB_TOKEN_REFILL_PERIOD: Duration = Duration::from_secs(60);
 
-/// A parallel job that exceeds the bucket still counts in full, unless its user has reported more than this many in about
-/// a minute. Every attempt counts, so a flood gets no more than the bucket for as long as it lasts.
+/// A parallel job that exceeds the bucket still counts in full, up to about this many per user and minute. Attempts
+/// beyond that count towards the limit too, so a continuing flood gets only the bucket.
 const LARGE_JOBS_PER_MINUTE_MAX: f64 = 4.0;
 
 /// Minimum time between two placement requests of one client.

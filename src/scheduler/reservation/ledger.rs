@@ -83,9 +83,9 @@ pub struct ReservationLedger {
     finished_requests: VecDeque<u64>,
     /// Each user's current and recent share of the host. The queue serves the lowest share first.
     usage: UsageAccounts,
-    /// The time for which each user may still waste GPUs, for example by leaving a grant unused.
+    /// The GPU time that each user may still waste. Nothing is set aside for a user who has none left.
     credits: GpuTimeCredits,
-    /// Pauses all setting aside once resources have been idle for too long in vain.
+    /// Pauses all setting aside once resources have been idle in vain for too long, initially 12 hours.
     set_aside_limiter: SetAsideTimeLimiter,
 }
 
@@ -165,8 +165,8 @@ impl ReservationLedger {
         self.replan(now);
     }
 
-    /// Accounts for `duration` in which no grant, waiter or sample changes, without moving the clock. This lets a simulation
-    /// skip the repeated claims and renewals of such a time.
+    /// Accounts for `duration` as if it had passed, but expires nothing. Simulations use this to skip a time in which
+    /// no grant, waiter or sample changes.
     pub fn fast_forward(&mut self, duration: Duration) {
         self.account_elapsed_time(duration);
         self.replan(self.updated_at);
@@ -203,13 +203,14 @@ impl ReservationLedger {
         self.usage.advance(elapsed);
         self.measured.advance(elapsed, self.reserved_resources().cpus.into());
 
-        // Only the first request with idle resources counts towards the host's time limit for setting aside.
+        // Only the first request with idle resources counts towards the limiter. If it causes a pause, the pause ends
+        // early once each of its awaited GPUs has been free. Its `set_aside_time` is refunded when its job arrives.
         let first_set_aside_allotment = self.plan.allotments.iter().find(|(_, allotment)| allotment.is_set_aside);
         let set_aside_request = first_set_aside_allotment.map(|(index, allotment)| {
             let demand = &self.queue.entries[*index].request.demand;
             let busy_gpus = demand.fitting & self.measured.installed_gpu_mask & !self.plan.free.devices;
             SetAsideRequest {
-                // An empty pool lacks everything, so this is the share of the host that the whole request needs.
+                // An empty pool lacks everything, so this is the whole request: 0.75 for 3 of 4 GPUs.
                 share: self.missing_resource_share(Pool::default(), demand),
                 awaited_gpu_mask: if allotment.available.lacks_devices(demand) { busy_gpus } else { 0 },
             }
@@ -229,6 +230,7 @@ impl ReservationLedger {
                 self.credits.charge(self.updated_at, &entry.request.user, gpu_seconds);
             }
 
+            // A waiter that asks for setting aside, but gets nothing for 12 hours, is told to choose another host.
             let is_waiting_for_set_aside = entry.request.intent.set_aside && !allotment.is_set_aside;
             entry.set_aside_wait_time =
                 if is_waiting_for_set_aside { entry.set_aside_wait_time + elapsed } else { Duration::ZERO };

@@ -59,8 +59,8 @@ const DEDUP_CACHE_TTL: Duration = Duration::from_secs(10);
 const TRANSMISSIONS_PER_RECORD: u8 = 6;
 const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Without groups, this many peers forward urgent records to hosts that we cannot reach. The six transmissions of a
-/// suspicion then try many different paths.
+/// In direct mode, this many random peers forward urgent records to hosts that we cannot reach. The six transmissions
+/// of a suspicion then try many different paths.
 const FALLBACK_RELAY_COUNT: usize = 2;
 
 /// A reference to a record, resolved at send time so that the latest version is sent. Reports and metadata sort first:
@@ -520,8 +520,8 @@ impl BroadcastContext<'_> {
         }
     }
 
-    /// Sends `records` to the best relay of each group, preferring those not in `already_tried_relays`. The local host is its
-    /// own group's relay except on retransmission.
+    /// Sends `records` to the best relay of each group, preferring those not in `already_tried_relays`. If that list is
+    /// empty, our own group is skipped, because this host is its first relay.
     fn send_to_relays(
         &mut self,
         cx: &GossipContext,

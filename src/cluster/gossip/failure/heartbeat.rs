@@ -60,7 +60,7 @@ const SILENT_WATCHER_TIMEOUT: Duration = Duration::from_secs(120);
 /// disconnected host considers itself isolated before this time, and then suspects no peer.
 const INDIRECT_PROBER_SILENCE_MAX: Duration = Duration::from_secs(20);
 
-/// An extended timeout is kept for this many intervals, and as many again per doubling.
+/// A timeout doubled n times is kept for n + 1 times this many intervals.
 const BACKOFF_LIFETIME_IN_INTERVALS: u32 = 10;
 
 #[derive(Clone, Copy, Debug)]

@@ -137,9 +137,9 @@ impl Discovery {
 
         if has_become_isolated {
             out.push(Effect::LogEvent(Event::Isolated));
-            // The silence may mean that peers reject our datagrams as replays, because another host has used our
-            // session's counters. That is possible only if the session has no key pair, and the effect replaces only
-            // such a session. Skip this if we never had peers, since the first one may be about to respond to it.
+            // Another host can use up the counters of a session that has no key pair. Peers then reject our datagrams
+            // as replays, so the effect replaces such a session. A host that never had peers keeps its session, because
+            // the first peer may be about to answer.
             if self.has_heard_from_member {
                 out.push(Effect::SessionMayBeExhausted);
             }

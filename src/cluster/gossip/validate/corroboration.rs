@@ -53,7 +53,7 @@ const QUOTA_CLEANUP_THRESHOLD: usize = 256;
 /// Maximum remembered digest comparisons.
 const DIGEST_COMPARISONS_MAX: usize = 256;
 
-/// Hosts awaiting verification.
+/// Schedules the handshakes with unverified hosts, and limits vouching. The roster counts the vouchers.
 #[derive(Clone, Debug)]
 pub(crate) struct HostVerifier {
     unverified: BTreeMap<NodeId, VerificationTimers>,
@@ -62,7 +62,8 @@ pub(crate) struct HostVerifier {
     rate_limit: TokenBucket,
     /// When the rate limit next allows a handshake.
     next_handshake_time: Timestamp,
-    /// For each peer session, the time up to which our digest covered the table.
+    /// For each peer session, when we computed the digest that we sent it. If the digest matches, that peer vouches for
+    /// the hosts that we knew by then.
     digest_times_by_session: BTreeMap<SessionId, Timestamp>,
     /// For each member address, the start of its quota period and the remaining quota.
     confirmation_quotas: BTreeMap<IpAddr, (Timestamp, usize)>,

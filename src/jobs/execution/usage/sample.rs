@@ -15,7 +15,7 @@ use crate::os::sysconf;
 /// commands, end all the time and are rarely killed.
 pub(super) const LARGE_PROCESS_BYTES: u64 = 64 << 20;
 
-/// Bounds the cost of watching them. The kernel kills the largest first.
+/// Limits the watched processes. The kernel kills the largest first.
 const LARGE_PROCESSES_MAX: usize = 32;
 
 pub(super) struct Sample {

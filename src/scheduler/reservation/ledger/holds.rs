@@ -72,7 +72,7 @@ impl ReservationLedger {
         for grant in &mut self.grants {
             if let Some(holder) = grant.holder.as_mut().filter(|holder| !holder.processes.is_empty()) {
                 holder.processes.retain(|pid| is_alive(*pid));
-                // This takes effect only if no process is left.
+                // A grant does not expire while its holder has a process left.
                 grant.expires_at = now;
             }
         }
@@ -171,7 +171,7 @@ impl ReservationLedger {
             return Ok(pool.partial_allocation_for(demand));
         }
 
-        // Refuse only if a new sample could not help.
+        // If a new sample could make the job fit, request one and answer `NotReady`. Otherwise refuse.
         let lacks_host_sample = demand.needs_cpus_or_memory() && self.measured.host_sampled_at.is_none();
         if !lacks_host_sample
             && available_pool_for(self.measured.possibly_idle_gpu_mask(now)).shortage_reason(demand).is_some()
@@ -268,7 +268,8 @@ impl ReservationLedger {
         holder.job = job.or(holder.job.take());
         grant.expires_at = now.after(LEASE_DURATION);
 
-        // The job has arrived, so its request leaves the queue. The idle time for which it was charged is refunded.
+        // The job has arrived, so its request leaves the queue. The time for which resources were kept idle for it was
+        // not wasted, and is refunded to its user and to the limiter.
         let is_fulfilled_entry = |entry: &mut QueueEntry| is_new_holder && entry.request.number == grant.request;
         for entry in self.queue.entries.extract_if(.., is_fulfilled_entry) {
             self.credits.charge(now, &entry.request.user, -entry.charged_gpu_seconds);
