@@ -70,7 +70,7 @@ fn key_owners(path: &Path) -> TrustedOwners {
 
 /// Explains an unusable key file. Never suggests chmod for a file that holds no key, such as /etc/passwd.
 fn unusable_key_failure(path: &Path, error: &ConfigFileError) -> Failure {
-    // `Some` means "not a key file". An access error has no `fix` if no key could be read from the file.
+    // The detail is `Some` if the file is not a key file. For access errors, `fix: None` shows that.
     let invalid_key_detail = match error {
         ConfigFileError::Key { error: KeyError::SameId { .. }, .. } => None,
         ConfigFileError::Key { error, .. } => Some(format!(" ({error})")),

@@ -1,4 +1,7 @@
-//! Selects the GPUs of a DeepSpeed host file.
+//! Selects each host's GPUs when `mpigen` writes a DeepSpeed host file.
+//!
+//! DeepSpeed reads `slots=N` as devices 0 to N - 1, so any other set also needs its `--include` option. For example,
+//! devices 2 and 3 of host `a` need `slots=4` and `--include a:2,3`.
 
 use super::args::{MpigenArgs, SlotsArg};
 use super::write_hostfile;
@@ -21,6 +24,7 @@ pub(super) fn write_deepspeed_hostfile(
     let mut gpu_selections = Vec::new();
     for host_slots in &mut slots_by_host {
         let count = host_slots.slots.map_or(request.map_or(1, |request| request.count), |slots| slots as usize);
+        // With `-s gpus`, `None` selects all usable GPUs of one vendor.
         let count = (args.slots != Some(SlotsArg::Gpus)).then_some(count);
         let granted_mask = granted_gpus.get(&host_slots.host.id).copied().unwrap_or(0);
         let selection = GpuSelection::new(host_slots.host, request, count, granted_mask);

@@ -21,7 +21,7 @@ pub(super) fn log_in(args: &SshArgs, launcher: &Launcher<'_>, console: &Console)
         console.warn("without a remote command or shell, the GPUs are reserved for only 30 seconds");
     }
 
-    // Without a command or shell, as with `ssh -N`, nothing renews the grant. The same is true of a host listing.
+    // Without a command or shell, as with `ssh -N`, nothing renews the grant, so it is requested as a `Listing`.
     let purpose = if starts_command_or_shell(args) { ReservationPurpose::Session } else { ReservationPurpose::Listing };
     let mut requester = ReservationRequester::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), purpose);
     if args.command.is_empty() || io::stdin().is_terminal() {

@@ -1,8 +1,9 @@
 //! Finds the hosts for each attempt to start a job, and reacts to an attempt that started nothing.
 //!
 //! `connect` returns the hosts to log in to. If the job does not start there, `recover` asks the start policy for each
-//! host's `NextStep`: retry, avoid or exclude the host, or give up. If the job itself may be at fault, as with a
-//! missing program, another host must first pass a *check*, which is a login that starts nothing.
+//! host's `NextStep`: retry, avoid the host (prefer others), exclude it, or give up. If the job itself may be at fault,
+//! another host must first pass a *check*, which is a login that starts nothing. For example, if lab1 lacks the
+//! program, the search goes on only if another host confirms that it could start the job.
 //!
 //! The `StartMode` says what is searching: a command that the user waits for (`Foreground`), the check of
 //! `run --detach` (`Submission`), the queue with no user present (`Queued`), or `workers`. An *optional login* goes to
@@ -109,8 +110,8 @@ pub(crate) struct HostSearch<'a> {
     pub observer: &'a dyn LaunchObserver,
     attempts: Attempts,
     avoided_hosts: AvoidedHosts,
-    /// Until when this attempt's first host was avoided, as read before the login. If that time has moved on once the
-    /// job has detached, the host has declined another job meanwhile, so the warning about it must stay.
+    /// When the avoidance of this attempt's first host ends, as read before the login. A later end after the start
+    /// means that the host has declined another job, so `peermon jobs` must keep warning about it.
     avoided_until_at_login: Option<u64>,
     /// The log of where similar jobs were sent and how they fared, which shows whether a failing host is at fault.
     placements: Placements,
@@ -157,6 +158,9 @@ impl<'a> HostSearch<'a> {
     }
 
     /// Waits for the hosts of the next attempt.
+    ///
+    /// It chooses again if another job's login was refused meanwhile, or if a queued job can wait out an outage of the
+    /// user directory (such as LDAP). It then returns its grants, but keeps its place in every queue (`|_| false`).
     pub fn connect(&mut self) -> Result<Vec<Connection>, GiveUp> {
         self.adopt_refused_logins()?;
         self.avoid_previous_hosts();
@@ -165,8 +169,8 @@ impl<'a> HostSearch<'a> {
         loop {
             self.report_skipped_hosts();
             let result = self.attempts.connect(&self.launcher, &mut self.requester, |ranking| {
-                // Choose no host while the user directory (such as LDAP) is still down. Every login would fail, which
-                // would send a whole sweep to this machine, because it needs no ssh.
+                // Choose no host while the user directory is still down. Every login would fail, which would send a
+                // whole sweep to this machine, because it needs no ssh.
                 if waits_for_directory && is_account_missing() {
                     return Err(Failure::new(Exit::NoEligibleHost, UNKNOWN_ACCOUNT_MESSAGE, ""));
                 }
@@ -184,9 +188,8 @@ impl<'a> HostSearch<'a> {
                 tracing::debug!("trying {}", connection.host.name);
             }
 
-            // If `ssh -G` has met a directory outage, return the grants, keep the places in the queues and choose
-            // again. If it fails in two rounds in a row although the account can be looked up, ssh's configuration is
-            // at fault, and the login goes ahead.
+            // `ssh -G`, which prints ssh's configuration, fails during an outage. If it fails in two rounds in a row
+            // although the account can be looked up, the configuration is at fault, and the login goes ahead.
             let is_outage_possible = !waits_for_directory || is_account_missing();
             waits_for_directory = is_outage_possible
                 && connections.iter_mut().any(|connection| self.has_met_directory_outage(connection));
@@ -198,8 +201,6 @@ impl<'a> HostSearch<'a> {
             }
 
             self.observer.begin_logins(&connections);
-            // If a login of another queued job was refused while this one waited, choose again: the code below returns
-            // the grants, and `|_| false` keeps the job's place in every queue.
             if !self.adopt_refused_logins()? {
                 if self.plan.spec.detachment.is_none() {
                     self.placements.add(connections[0].host.id, Stage::Sent);
@@ -387,9 +388,8 @@ impl<'a> HostSearch<'a> {
                 outcome = self.check_host(host)?;
             }
 
-            // `NoSupervisor` can mean that the host's peermon is too old for the check. Outside the foreground, that
-            // will do if the supervisor need not keep the job's log, as for the ranks of a detached job on several
-            // hosts.
+            // A host whose peermon is too old for the check gives `NoSupervisor`. Outside the foreground, it still
+            // passes if it need not write the job's log, as for a detached job on several hosts.
             let can_run_rank = self.mode() != StartMode::Foreground
                 && self.plan.spec.log().is_none()
                 && matches!(outcome, JobOutcome::NoSupervisor);

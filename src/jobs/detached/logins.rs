@@ -114,8 +114,8 @@ impl LoginHistory {
         text.lines().map(str::to_owned).collect()
     }
 
-    /// Makes processes take turns at the logins called `name`, so that they are not all refused at once. Returns `None` if the
-    /// result `is_known`, or if the lock cannot be had in time.
+    /// Takes the lock `name`, so that processes log in one at a time and are not all refused at once. Returns `None` as
+    /// soon as the login's result `is_known`, or on an error or a timeout.
     pub fn lock(&self, name: &str, is_known: impl Fn() -> bool) -> Option<Lock> {
         lock::wait_for_directory(&self.0.join(format!("lock-{name}")), LOGIN_LOCK_TIMEOUT, is_known)
     }
@@ -145,7 +145,8 @@ impl LoginHistory {
         self.names().any(|name| name.starts_with(&prefix))
     }
 
-    /// Returns true the first time since the latest refusal that a login session offers `credentials`.
+    /// Returns true once for each combination of credentials, ssh agent and Kerberos cache, and again after a refusal.
+    /// New credentials thus prompt only one early retry of the refused logins.
     pub fn record_offer(&self, credentials: &Credentials) -> bool {
         let name =
             format!("{OFFER_FILE_PREFIX}{}", hash(&(credentials, env::var_os(AGENT_VAR), env::var_os(CACHE_VAR))));
@@ -203,7 +204,7 @@ impl LoginHistory {
         self.remove(|name| name.starts_with(REFUSED_LOGIN_FILE_PREFIX) || name == RETRIES_FILE);
     }
 
-    /// Offers this process's ssh agent and Kerberos cache to the jobs that have lost theirs.
+    /// Stores the names of this process's ssh agent and Kerberos cache for the jobs that have lost theirs.
     pub fn offer_credentials(&self) {
         if let Some(agent) = env::var_os(AGENT_VAR) {
             self.write(SSH_AGENT_FILE, agent.as_bytes());

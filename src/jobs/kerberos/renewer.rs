@@ -1,5 +1,5 @@
-//! The process that renews a copy of a Kerberos ticket. It destroys the copy when the *owner*, the process for which
-//! the copy was made, has ended in any way.
+//! The process that renews a copy of a Kerberos ticket, with which jobs reach an NFS home after the user logs out. It
+//! destroys the copy when the *owner*, the process for which the copy was made, has ended in any way.
 
 use std::os::unix::process::CommandExt;
 use std::process::{self, Command, Stdio};
@@ -79,8 +79,8 @@ pub(crate) fn run() -> io::Result<()> {
             next_check = now + check_interval(expires_at, now);
         }
 
-        // Adapt the links through which the copy is found to whether it has expired. A copy without a version has been
-        // deleted, which counts as expired.
+        // NFS finds the copy through links. Links to an expired copy may have to go, because they could hide a login's
+        // ticket. A deleted copy has no version (inode number), and counts as expired.
         copy.update_links(checked_version.is_none() || expires_at.is_some_and(|time| time <= now));
     }
 }

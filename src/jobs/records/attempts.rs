@@ -1,7 +1,7 @@
 //! The attempts of a job with `--retries`. Each is a job of its own, and a rerun of the previous one.
 //!
 //! The *runner* is the process that serves the user's queue on the submitting host. A *retry mark*, the empty file
-//! `retries/HOST/ID`, exists until it has decided whether another attempt follows.
+//! `retries/HOST/ID`, exists until the runner decides whether another attempt follows.
 
 use std::collections::BTreeSet;
 use std::fs;

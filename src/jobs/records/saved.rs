@@ -25,7 +25,7 @@ const SCAN_INTERVAL_MAX_SECONDS: u64 = 24 * 3600;
 const NEXT_SCAN_FILE: &str = "next-scan";
 
 impl JobStore {
-    /// Keeps the encoded submission of a job, before its record is created. Only retries justify the cost of a sync.
+    /// Keeps the encoded submission of a job, before its record is created. Syncs it only if retries remain.
     pub fn save_submission(&self, record: &JobRecord, bytes: &[u8]) -> io::Result<()> {
         let path = self.saved_path(record.id);
         atomic_file::create_parent_dirs(&path)?;

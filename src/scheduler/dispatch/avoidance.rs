@@ -1,7 +1,11 @@
 //! Remembers that a host has *declined* a user's job, as it does for a while after several of the user's jobs have
 //! failed there.
 //!
-//! The user's processes share this record through a file, so all times are by the wall clock.
+//! Later jobs that may wait, and are detached or have no terminal input, avoid the host without logging in. If it
+//! declines at 12:00 for three minutes, they avoid it until 12:01 (`until`) and then ask again, in case a success has
+//! ended the pause. The user is shown 12:03 (`due_at`).
+//!
+//! `jobs::sweep` shares the record through a file, so all times are by the wall clock.
 
 use std::time::Duration;
 
@@ -17,19 +21,19 @@ use crate::model::Timestamp;
 pub struct Avoidance {
     /// The Unix time at which the host is asked again.
     pub until: u64,
-    /// The Unix time at which the host's own pause ends, which is shown to the user. For a long pause, it is later
-    /// than `until`: the host is asked early, in case a success has ended the pause.
+    /// The Unix time at which the host's own pause ends.
     pub due_at: u64,
     /// How sure the host is that it causes the failures itself.
     pub blame: Blame,
-    /// Whether a job has started there since the host declined.
+    /// Whether a job has started there since the host declined. If so, `peermon jobs` stops warning about it.
     pub is_used: bool,
-    /// When the user last cancelled a job that waited for the host.
+    /// When the user last cancelled a job that waited for the host. Later jobs report this to the host, which ends
+    /// a long pause if no job has failed there since.
     cancelled_at_micros: Option<i64>,
 }
 
 impl Avoidance {
-    /// Records that the host declines jobs for `pause`. During a long pause it is still asked at intervals.
+    /// Records that the host declines jobs for `pause`.
     #[must_use]
     pub fn after_decline(self, now: Timestamp, pause: Duration, blame: Blame) -> Self {
         let until = unix_seconds(now.after(pause.min(FAILING_HOST_RECHECK_INTERVAL)));

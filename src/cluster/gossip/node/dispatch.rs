@@ -100,7 +100,7 @@ impl NodeComponents {
             .min(self.discovery.tick_window_start())
     }
 
-    /// The earliest deadline of any component except the failure detector, whose deadline may be out of date.
+    /// The earliest deadline of any component except the failure detector, which the caller handles separately.
     pub fn deadline(&self, cx: &GossipContext) -> Timestamp {
         let periodic_deadlines = [
             self.local_host.deadline(),

@@ -24,9 +24,10 @@ pub(crate) struct StaleRecordNotifier {
 }
 
 impl StaleRecordNotifier {
-    /// Tells the owner of `record_ref`, at most once a second, to supersede `version`. That is the version stored here
-    /// or, if the owner sent different content under the stored version, the next one: a host ignores a `YourVersion`
-    /// that is not above its own.
+    /// Tells the owner of `record_ref`, at most once a second, to supersede `version`.
+    ///
+    /// If the owner sent version 5 and we store 7, `version` is 7. If it sent different content as version 7, `version`
+    /// is 8, because a host ignores a `YourVersion` that is not above its own.
     pub fn notify_record_owner(
         &mut self,
         cx: &GossipContext,
@@ -49,13 +50,12 @@ impl StaleRecordNotifier {
         }
         self.notified_at.insert(record_ref.id, cx.now);
 
-        // If the stored metadata is what outdates the record, send that metadata itself, because the owner compares
-        // `YourVersion` with its report version, which is counted separately. `next` covers different content under the
-        // same version.
+        // Answer metadata with our stored metadata if that is what outdates it. `YourVersion` would not work, because
+        // the owner compares it with its report version, which is counted separately. `next` allows for the case
+        // of different content.
         let is_metadata_conflict =
             record_ref.is_metadata() && version <= host.metadata_version().next().unwrap_or(Version::MAX);
         // Reply to the address and session that sent the record, because the stored metadata may be outdated or forged.
-        // `reply_destination` treats the sender as a member only if its session matches the stored one.
         let destination = Destination::Stranger { address: sender.address, session: sender.session };
         let destination = if sender.member == Some(record_ref.id) { cx.reply_destination(sender) } else { destination };
         if is_metadata_conflict {

@@ -1,6 +1,6 @@
-//! Finds the calls of `mpirun` in a job. Under a batch system they need no number of ranks, but under peermon they do.
+//! Finds a job's `mpirun` calls, so that `run` can warn if they lack a number of ranks.
 //!
-//! peermon does not set Open MPI's default number of slots, because a larger `-np` would then fail.
+//! Batch systems supply that number. peermon does not, because a larger `-np` would then fail.
 
 use crate::launch::script_position;
 
