@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests start daemons and wait for them")]
 #![allow(unexpected_cfgs, reason = "the record script sets `recording`")]
 
+mod accepted_logins;
 mod activity_facts;
 mod first_release;
 mod fixture;
@@ -94,4 +95,5 @@ recorders! {
     record_journal: stored_files::record_journal,
     record_job_list: frames::record_job_list,
     record_sticky_hosts: sticky_hosts::record,
+    record_accepted_logins: accepted_logins::record,
 }
