@@ -89,8 +89,8 @@ pub struct ClaimDetails {
 pub const INTERACTIVE_HEAD_START_MICROS: u64 = 10 * 365 * 24 * 3_600 * 1_000_000;
 
 impl ClaimDetails {
-    /// Whether the request is interactive, judged by its backdated submission. Half of the head start is enough,
-    /// because the clock may have been set back.
+    /// Whether the request is interactive: its submission predates its turn by over half the head start. The margin
+    /// tolerates clock changes.
     #[must_use]
     pub fn is_interactive(&self) -> bool {
         let wait_micros = self.turn_unix_seconds.saturating_mul(1_000_000).saturating_sub(self.submitted_unix_micros);

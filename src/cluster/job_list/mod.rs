@@ -115,7 +115,7 @@ impl JobListEndpoint {
             });
         }
 
-        // The first query gets scarce budget first, so they take turns.
+        // Rotate the queries, because a scarce budget favours the first.
         if !self.queries.is_empty() && !requests.is_empty() {
             self.queries.rotate_left(1);
         }

@@ -1,8 +1,11 @@
-//! Backfill, the fetching of missed history from peers, with daemons up to 2.1.0.
+//! Backfill, the fetching of missed history from peers, in the format of daemons up to 2.1.0.
 //!
-//! These daemons exchange three metrics of the last day and no events. A reply consists of *pieces* (datagrams)
-//! of *columns*. A column holds one metric of one host, as a mean and a maximum for each five-minute *cell*. A *step*
-//! is 5 s.
+//! A *fetch* asks one peer about one period. These daemons ignore the current format, so the parent module uses this
+//! one for its last request to a silent peer, and keeps to it if the peer answers. It also passes their requests here.
+//!
+//! They exchange three metrics of the last day and no events. A reply consists of *pieces* (datagrams) of *columns*. A
+//! column holds one metric of one host, as a mean and a maximum for each five-minute *cell*: 24 bytes for an hour. A
+//! *step* is 5 s.
 
 use super::{FIRST_ID, Fetch, PIECE_BYTES_MAX};
 use crate::history::cell::{Reading, Readings};
@@ -29,9 +32,9 @@ const PROBE_CURSOR: Cursor = (FIRST_ID, u8::MAX);
 
 impl History {
     pub(super) fn encode_legacy_request(&self, now: Timestamp, fetch: &Fetch) -> Vec<u8> {
-        // An older daemon is asked only about gaps that concern all hosts (`is_about_lab`), without the part up to
-        // `legacy_end`, which older daemons have already supplied. A fetch about the peer itself asks for an empty
-        // period, whose answer just ends the fetch.
+        // Ask an older daemon only about gaps that concern all hosts (`is_about_lab`), and skip the part up to
+        // `legacy_end`, which such daemons have already supplied. The other kind of fetch asks whether the peer itself
+        // was really down. It requests an empty period here, and the answer just ends the fetch.
         let start = if fetch.is_about_lab { fetch.steps.start.max(self.backfill.legacy_end) } else { fetch.steps.end };
         let mut out = Writer::default();
         out.array_header(3);

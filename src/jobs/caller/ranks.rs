@@ -90,7 +90,7 @@ fn start_rank(
     Ok(handle)
 }
 
-/// Returns the ranks that failed, in order, or else rank 0, and whether the ranks were permitted to start.
+/// Returns the failures in order (rank 0's success if there are none), and whether the start was permitted.
 fn supervise_ranks(
     jobs: &[JobHandle],
     hosts: &[HostView],

@@ -64,15 +64,18 @@ pub(super) fn check_ticket_lifetime(submission: &Submission, queue: &Queue, cons
     warn_once(queue, console, &format!("{:?}", (ticket, ticket.is_valid(), limit)), &warning);
 }
 
-/// Chooses the ticket cache for a job's launch process: the runner's copy if there is one, and otherwise the
-/// submitter's cache. If that is unusable, the cache of the command that last resumed jobs replaces it, provided that
-/// it has a valid ticket for the same principal.
+/// Chooses the ticket cache with which the runner's child processes log in for a job, in this order:
+///
+/// 1. The runner's copy, if there is one.
+/// 2. The cache of the command that last resumed jobs, if it has a valid ticket for the job's principal and the
+///    submitter's cache does not.
+/// 3. The submitter's cache.
 pub(super) fn cache_for_launch(submission: &Submission, history: &LoginHistory) -> Option<String> {
     let latest = history.latest_kerberos_cache();
     // A job that was submitted without a ticket adopts that of the command that last resumed jobs.
     let Some(original) = submission.kerberos_ticket.clone().or_else(|| KerberosTicket::in_cache(latest.as_ref()?))
     else {
-        // Without klist, only a file cache is known to be there.
+        // No ticket is readable, perhaps because klist is missing. Use the cache only if it is an existing file.
         return latest.filter(|cache| Path::new(cache.trim_start_matches("FILE:")).exists());
     };
 
@@ -85,8 +88,8 @@ pub(super) fn cache_for_launch(submission: &Submission, history: &LoginHistory) 
     })
 }
 
-/// Warns unless the same `topic` was reported recently, so that a loop of submissions gets one warning. The topic is
-/// stored like a passed login check, because the user's commands share those and they expire.
+/// Warns unless the same `topic` was reported recently, so that a loop of submissions gets one warning. The login
+/// history remembers the topic for up to ten minutes, as if it were a passed check.
 fn warn_once(queue: &Queue, console: &Console, topic: &str, warning: &str) {
     let history = LoginHistory::for_queue(queue);
     if !history.has_check_passed_recently(&topic) {

@@ -316,7 +316,7 @@ impl Supervisor {
         if self.has_reached_time_limit && self.spec.version >= 2 {
             self.end = Some(JobEnd::TimeLimit);
         }
-        // Root cancels only on this host, so report a failure. That makes the caller end the job on its other hosts.
+        // Report root's cancellation as a failure, so that the caller also ends the job on its other hosts.
         if self.intervention == Some(Intervention::Administrator) && self.end == Some(JobEnd::Exited(0)) {
             self.end = Some(JobEnd::Exited(128 + SIGTERM));
         }

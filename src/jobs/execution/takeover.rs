@@ -66,8 +66,8 @@ struct InitialHoldResult {
     gpu_ids: Vec<GpuId>,
 }
 
-/// Holds the job for this process and its descendants, and restricts `command` to its GPUs. `wait_before_retry` sleeps between
-/// attempts, and returns false to give up. Returns the job's time limit in seconds.
+/// Holds the reservation for this process and its descendants, and restricts `command` to its GPUs. `wait_before_retry`
+/// sleeps between attempts, and returns false to give up. Returns the job's time limit in seconds.
 pub(super) fn take_over_reservation(
     mut ticket: ReservationTicket,
     control: JobTerminationConfig,
@@ -115,7 +115,7 @@ pub(super) fn take_over_reservation(
     Ok(time_limit_seconds)
 }
 
-/// Lists the job and limits its time, if possible. The job starts in any case.
+/// Tries to register the job and limit its time. The job starts in any case.
 fn hold_without_resources(
     mut ticket: ReservationTicket,
     control: JobTerminationConfig,

@@ -1,7 +1,11 @@
-//! Gives each job its current state, by merging the daemon's list with the user's records of detached jobs.
+//! Decides each job's current state for `jobs`, `logs`, `cancel`, `wait` and `rerun`, by merging two sources.
 //!
-//! If a record says that a job has started, but the list does not confirm that it runs, its host is asked over ssh. A
-//! queued job is *stalled* if it will not start until its queue is resumed.
+//! The daemon's *list* has the jobs that run or wait on the hosts that answered. The user's *records* are files about
+//! detached jobs. A record can be outdated: after a crash, or without a shared home, it still says "started".
+//!
+//! If the list does not confirm that a started job runs, its host is therefore asked, over ssh if necessary. If that
+//! fails, `state` infers whether the job is running or *lost*. A queued job is *stalled* if it will not start until the
+//! queue on its *origin*, the submitting host, is resumed.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -84,8 +88,8 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
         let origin = stored.record.origin.clone();
         let job_end_result = end_results_by_job.remove(&id);
         let is_unconfirmed = matches!(job_end_result, Some(Err(_))) && listed(id).is_none();
-        // The host's answer overrides the record. Without a reported end, a lost job that is listed again counts as
-        // started.
+        // `unfinished_start` covers started jobs, and lost ones whose supervisor is listed again. Both count as
+        // started, unless their host has reported an end.
         if let Some(start) = snapshot.unfinished_start(&stored).cloned() {
             stored.progress = match &job_end_result {
                 Some(Ok(Some(end))) => JobProgress::Ended(Some(start), end.clone()),
@@ -165,7 +169,7 @@ fn sort_for_display(jobs: &mut [Job], positions: &BTreeMap<JobId, usize>) {
 }
 
 /// Asks hosts whether started jobs have ended. A remote job that is listed as running is skipped, unless it is being
-/// cancelled. In the result, `None` means that the job is running.
+/// cancelled. In the result, `None` means that the job is running. A job's *owner* is the process that records its end.
 fn check_started_jobs<'a>(
     session: &JobSession,
     snapshot: &JobSnapshot,

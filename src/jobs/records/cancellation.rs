@@ -1,7 +1,8 @@
-//! Records cancellations as new names for existing files, so that they work on a full disk.
+//! Records the cancellation of a detached job by linking or renaming an existing file, which works on a full disk.
 //!
-//! A started job gets the name `cancel` in its directory, which its *owner*, the process that records its end, polls. A
-//! waiting job gets a `start.json`. That file can be created only once, so the job never starts.
+//! For a started job, `job.json` is linked as `cancel`. If the job has one host, its *owner* (the process that records
+//! its end) polls for that file. For a waiting job whose end cannot be written, `job.json` is linked as `start.json`. A
+//! job starts only by creating that file, so this one never does.
 
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
@@ -34,7 +35,7 @@ const REQUEST_POLL_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CancelRequest {
     Pending,
-    /// The job's host has refused the login, which only another `peermon cancel` repeats.
+    /// The job's host has refused the login. It is not retried automatically, which could lock the account.
     Refused,
 }
 

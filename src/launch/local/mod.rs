@@ -20,8 +20,7 @@ use crate::os::process::privileges;
 /// The ssh_config keywords that can ask for a real login. Without them, `ssh -G` need not run.
 const LOGIN_KEYWORDS: [&str; 5] = ["user", "remotecommand", "localforward", "remoteforward", "dynamicforward"];
 
-/// The only reason for ssh that is checked again later, because it also applies while the user's own account cannot be
-/// looked up.
+/// `identify` rechecks only this reason for ssh, because a failed lookup of the user's own account also causes it.
 const OTHER_ACCOUNT_REASON: &str = "the login is to another account";
 
 /// What is to be started.

@@ -64,8 +64,8 @@ impl ReservationRequester {
         self.exceeded_limit(host).is_none() && !(self.should_skip_older_hosts && runs_older_version(host))
     }
 
-    /// Excludes the hosts with too low a limit. Older hosts are excluded too if they cannot honour an option, once enough
-    /// current ones have been seen.
+    /// Excludes hosts whose limits the request exceeds. Also excludes older hosts that cannot honour an option, once
+    /// enough current hosts could run the job.
     pub(super) fn exclude_unsuitable_hosts(
         &mut self,
         query: &HostQuery,

@@ -101,9 +101,8 @@ pub fn read(
         SecretError::Unreadable { path: path.into(), error, fix }
     };
 
-    // Check the file's type before opening it, because opening a device can have side effects. Only root could put one
-    // there after this check. `confirm_missing` runs the `lstat`, and repeats it past the NFS cache if it finds no
-    // file.
+    // Check the file's type before opening it, because opening a device can have side effects. Only root could swap in
+    // a device after this check.
     if nfs::confirm_missing(path, fs::symlink_metadata).is_ok_and(|entry| !entry.is_file() && !entry.is_symlink()) {
         return Err(SecretError::NotAFile(path.into()));
     }

@@ -1,7 +1,8 @@
-//! One daemon's part in the reservation protocol.
+//! Routes *claims* (reservation requests) and their answers between this daemon's clients, its ledger and its peers.
 //!
-//! The endpoint routes *claims* (reservation requests) and their answers. The `ledger` answers the claims on this host.
-//! The `forwarder` tracks those of local clients, and the `outbox` paces the ones that go to other hosts.
+//! The `ledger` answers the claims on this host. The `forwarder` tracks those of local clients, and the `outbox` paces
+//! the ones that go to other hosts. Clients poll: the first call queues a claim for another host, and a later call
+//! collects the answer. A host *wakes* a refused client with an unsolicited `NotNow` that has `RETRY_NOW_BIT` set.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -109,7 +110,7 @@ impl ReservationEndpoint {
         None
     }
 
-    /// Handles an answer without details from `host`, or a *wake-up*, which tells a refused client to ask again now.
+    /// Handles an answer without details from `host`, or a wake-up, which tells a refused client to ask again now.
     fn receive_answer(&mut self, host: NodeId, request: u64, answer: ClaimAnswer) {
         match (answer, RequestId::decode(request)) {
             (ClaimAnswer::NotNow(flags), Some(id)) if flags & RETRY_NOW_BIT != 0 => {

@@ -1,4 +1,5 @@
-//! Queues the rerun that repeats an attempt. Unlike `peermon rerun` it checks nothing, because the queue can wait for a repair.
+//! Queues the next attempt of a job with `--retries`. It skips `peermon rerun`'s checks, because a queued job can await
+//! repairs.
 
 use std::ffi::OsString;
 use std::io;

@@ -1,5 +1,5 @@
-//! Runs `peermon hold survey`, which asks hosts whether jobs with `--retries` have ended. It is a child of the queue's
-//! runner, because its logins may take long and need a job's environment.
+//! Runs `peermon hold survey`, which asks hosts whether jobs with `--retries` have ended. The queue's runner uses a
+//! child process, because the logins may be slow and need a job's environment.
 
 use std::collections::BTreeSet;
 use std::fs::File;

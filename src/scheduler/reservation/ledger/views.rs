@@ -128,10 +128,8 @@ impl ReservationLedger {
 
     /// The resources that are kept idle for each waiting request that has asked for setting aside.
     ///
-    /// The *plan* divides the free resources among the waiting requests, and an *allotment* is its result for one
-    /// request. `intent.set_aside` means that the request has asked, and `allotment.is_set_aside` that the plan does
-    /// keep resources idle for it. Both are required, because the plan also does that briefly for a *probe* that fits
-    /// and has not asked. A probe only enquires whether the host would grant a request.
+    /// `is_set_aside` alone does not show that a request has asked. It is also set briefly for a *probe* that fits. A
+    /// probe only enquires whether the host would grant a request.
     fn set_aside_pools(&self) -> impl Iterator<Item = Pool> {
         (self.plan.allotments.iter())
             .filter(|(index, allotment)| allotment.is_set_aside && self.queue.entries[*index].request.intent.set_aside)
