@@ -165,8 +165,8 @@ impl Recorder {
         Ok(Some((role, file.restore(empty, self.started_at, age, Some(role) == latest_role)?)))
     }
 
-    /// Detects a jump of the wall clock; call it before each sample. After a jump, it gets the kept files from `read`
-    /// and rebuilds the history from the one that fits the new time best.
+    /// Detects a jump of the wall clock; call it before each sample. After a jump, it may get the kept files from
+    /// `read` and rebuild the history from the one that fits the new time best.
     pub fn follow_clock(
         &mut self,
         now: Timestamp,

@@ -1,8 +1,8 @@
 //! Chooses which of a user's queued jobs get a *launch process*, which looks for a host and starts the job there.
 //!
-//! Each process costs memory, so their number is limited. If more jobs are ready to look for a host, four keep their
-//! processes and any resources set aside for them: the oldest of each *shape*, then the second oldest, and so on. The
-//! others take turns, so that none waits behind jobs that cannot start.
+//! Each process costs memory, so there are at most eight. If more jobs are ready to look for a host, four keep their
+//! processes and any resources set aside for them: the oldest of each *shape* (jobs that the same hosts can serve),
+//! then the second oldest, and so on. The others take turns, so that none waits behind jobs that cannot start.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

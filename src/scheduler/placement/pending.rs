@@ -4,7 +4,7 @@
 //! load + pending stays constant while the job starts.
 //!
 //! A request with several jobs on one host, such as an MPI host file, is a *parallel job*. It may run for seconds or
-//! never, so it counts only for [`PARALLEL_START_TIME`]. After that, the host's run queue shows it if it runs.
+//! never, so it counts in full only for [`PARALLEL_START_TIME`]. After that, the host's run queue shows it if it runs.
 //!
 //! Users can report jobs that they never start, so the effect of one user's placements on other users is capped.
 //! docs/security.md lists the limits.

@@ -4,9 +4,9 @@
 //! pings. Until then it is only *unresponsive*, since it may have crashed. Unreachable peers are excluded from failure
 //! detection and repair, and are pinged occasionally to detect recovery. T is the report interval.
 //!
-//! A *check* sends up to eight pings within a second, for example to a host that we begin to watch for crashes. If an
-//! unsuspected host answers none, but a peer relays a report that it made 5 s later, it is unreachable. We may then
-//! check up to 64 other peers, because the same fault could hide them too.
+//! A *check* sends up to eight pings within a second, for example to a host that we begin to watch for crashes. An
+//! unsuspected host is unreachable if it answers none, but we receive a report that it made after that second. We may
+//! then check up to 64 other peers, because the same fault could hide them too.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -125,8 +125,8 @@ impl InitialSync {
         self.peers_with_our_metadata.clear();
     }
 
-    /// Whether a relay should skip this metadata record, because its group has probably fetched it in their own syncs,
-    /// as in a cluster-wide start. A member that has not will request it on the host's next report.
+    /// Whether a relay should skip this metadata record, because the members of its group have probably fetched it in
+    /// their own syncs, as in a cluster-wide start. A member that has not will request it on the host's next report.
     ///
     /// That applies if we first saw the host's session (one run of its daemon) before our sync ended, and the record
     /// already existed then. Later changes to the metadata are relayed.

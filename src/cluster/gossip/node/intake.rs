@@ -107,7 +107,8 @@ impl Node {
                     )
                 });
                 if is_deferred {
-                    // Queue the held record anyway. The relay reads it from the table after the address check.
+                    // Queue the held record anyway. The relay looks it up only when it sends, by which time the address
+                    // check may have released it.
                     if is_from_origin {
                         outcome.records_to_relay.push(record_ref);
                     }

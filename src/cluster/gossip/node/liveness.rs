@@ -7,7 +7,7 @@
 //! All hosts accept a suspicion from an *eligible* accuser: one of the suspect's six closest unsuspected successors, or
 //! any host if the suspect does not sign its records. A *signing successor* is one of those six, if both it and the
 //! suspect sign. A *non-neighbour* suspicion, from an ineligible accuser, is used only by hosts that can probe the
-//! suspect. A *stale* one, such as one more than four reports behind, may be a replay and is dropped on receipt.
+//! suspect. A *stale* suspicion (for example, over four reports behind) may be a replay and is dropped on receipt.
 
 use super::Node;
 use crate::cluster::gossip::context::Effect;

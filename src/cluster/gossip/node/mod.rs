@@ -290,7 +290,7 @@ impl Node {
                     components.relay.enqueue_for_relaying(cx, sender.member, bits, urgency, &outcome.records_to_relay);
                 });
             }
-            // Records from a relay. They are not forwarded again.
+            // Records from a relay or sent directly. The receiver does not relay them.
             Message::Bundle { records } => {
                 self.merge_records(now, sender, queue_delay, records);
             }
