@@ -80,7 +80,8 @@ struct Canceller<'a> {
     session: &'a JobSession<'a>,
     /// For jobs without a record.
     ssh: SshArgs,
-    /// The jobs given by id. An earlier end is reported only for these, for a single selected job, and for lost jobs.
+    /// The jobs given by id. "Already ended" is reported only for these, for lost jobs, and if the JOB arguments select
+    /// a single job.
     explicit_ids: BTreeSet<JobId>,
     is_single_job: bool,
     /// Whether the jobs were selected because they had not started.
@@ -167,8 +168,8 @@ impl Canceller<'_> {
         }
 
         let mut cancellation = Cancellation::new(&self.session.store, queued_jobs);
-        // These jobs may avoid hosts on which others failed. Cancelling suggests a user's mistake, so retry those hosts
-        // soon.
+        // These jobs may be avoiding hosts on which the user's jobs have failed. A cancellation suggests that the
+        // failures were the user's mistake, so let later jobs try those hosts soon.
         cancellation.end_pauses();
         let is_announced = cancellation.announce();
         let has_waiting_commands = self.cancel_waiting_commands(&snapshot);

@@ -51,7 +51,7 @@ struct DemoJob {
     time_limit_seconds: Option<u32>,
 }
 
-/// A running job is omitted if the demo lacks one of its hosts. A waiting job requests fewer.
+/// A running job is omitted if the demo lacks one of its hosts. A waiting job requests only those that exist.
 static JOBS: LazyLock<Vec<DemoJob>> = LazyLock::new(all_jobs);
 
 fn all_jobs() -> Vec<DemoJob> {

@@ -72,8 +72,8 @@ pub(super) fn run(
     Ok(Exit::Success)
 }
 
-/// Whether the zone's server seems absent. Error replies count only if none is configured: the default address may be a
-/// resolver.
+/// Whether the zone's server seems absent. Error replies count only if no server is configured, because the default
+/// address may belong to a mere resolver.
 fn is_name_server_missing(error: &DnsError, is_server_configured: bool) -> bool {
     match error {
         DnsError::NoAnswer { .. } => true,

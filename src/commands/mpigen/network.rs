@@ -93,7 +93,7 @@ fn describe_risk(hosts: &[&HostView], own_address: IpAddr, interfaces: &[LocalAd
     advertised.or_else(|| Some(format!("this host also has the interface {}", local?.interface)))
 }
 
-/// The fewest subnets of one size, /16 to /24, that contain the hosts. The smallest size wins ties: 10.0.0.5 and
+/// The fewest subnets of one size, /16 to /24, that contain the hosts. The longest prefix wins ties: 10.0.0.5 and
 /// 10.0.1.5 give 10.0.0.0/23. Open MPI does not compare the real netmasks.
 fn covering_subnets(hosts: &[&HostView]) -> String {
     let subnets = |length| -> BTreeSet<IpNet> {

@@ -110,8 +110,8 @@ pub(crate) struct HostSearch<'a> {
     pub observer: &'a dyn LaunchObserver,
     attempts: Attempts,
     avoided_hosts: AvoidedHosts,
-    /// When the avoidance of this attempt's first host ends, as read before the login. A later end after the start
-    /// means that the host has declined another job, so `peermon jobs` must keep warning about it.
+    /// When the avoidance of this attempt's first host ends, as read before the login. If it has been extended by the
+    /// time the job detaches, the host has declined another job, so `peermon jobs` must keep warning about it.
     avoided_until_at_login: Option<u64>,
     /// The log of where similar jobs were sent and how they fared, which shows whether a failing host is at fault.
     placements: Placements,
@@ -160,7 +160,7 @@ impl<'a> HostSearch<'a> {
     /// Waits for the hosts of the next attempt.
     ///
     /// It chooses again if another job's login was refused meanwhile, or if a queued job can wait out an outage of the
-    /// user directory (such as LDAP). It then returns its grants, but keeps its place in every queue (`|_| false`).
+    /// user directory (such as LDAP). It first releases its grants, but keeps its place in every queue (`|_| false`).
     pub fn connect(&mut self) -> Result<Vec<Connection>, GiveUp> {
         self.adopt_refused_logins()?;
         self.avoid_previous_hosts();

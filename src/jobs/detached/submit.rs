@@ -37,7 +37,7 @@ use crate::os::process::context::ProcessContext;
 use crate::os::{clock, logind};
 use crate::scheduler::reservation::waiter::WaitLimit;
 
-/// Attempts to replace a runner. The old one may register itself again before the new one does, and then stays.
+/// How often to try to replace a runner. The old one stays if it registers itself again before the new one does.
 const RUNNER_REPLACEMENTS_MAX: usize = 5;
 
 /// The command line that describes a job.

@@ -100,7 +100,8 @@ fn sync() -> io::Result<()> {
     Ok(())
 }
 
-/// Syncs the log, and adds any write error to `end`. Without one, a failed job reports an expired Kerberos ticket.
+/// Syncs the log, and adds any write error to `end`. If there was none and the job has failed, adds instead that its
+/// Kerberos ticket has expired, if it has.
 pub(crate) fn finish(end: &mut EndRecord) {
     let _ = sync();
 

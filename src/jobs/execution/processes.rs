@@ -2,8 +2,8 @@
 //!
 //! The supervisor follows the kernel's lists of children. The holder is not their ancestor, so it takes the processes
 //! that have the job's pipe open, are in the session of the *leader* (the job's first process), or have the *marker*
-//! (the reservation's number) in their environment. Python's `subprocess` closes the pipe, `setsid` leaves the session,
-//! and `env -i` drops the marker.
+//! (the reservation's number) in their environment. No test is enough alone: Python's `subprocess` closes the pipe,
+//! `setsid` leaves the session, and `env -i` drops the marker.
 
 use std::collections::BTreeSet;
 use std::io::Read;

@@ -1,5 +1,5 @@
 //! Warns when a job command, such as `wait` or `rerun`, skips jobs that have failed or may have. The user could
-//! otherwise conclude that all went well. The callers find those jobs; this module only words the warnings.
+//! otherwise conclude that all went well.
 
 use super::session::JobSession;
 use super::survey::Job;

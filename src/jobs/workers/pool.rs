@@ -1,8 +1,8 @@
 //! The state of `peermon workers`: starts workers, withdraws them, and decides what each worker's end means.
 //!
 //! A failed worker delays the next one on its host. If the command seems to be at fault, the failure may also be
-//! counted, which pauses all starts. The pool gives up after five in a row. Workers started between two counted
-//! failures form a *wave*, and count once even if a hundred fail together.
+//! counted, which pauses all starts. The pool gives up after five counted failures in a row. Workers started between
+//! two counted failures form a *wave*, and count once even if a hundred fail together.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

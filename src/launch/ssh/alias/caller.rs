@@ -40,7 +40,7 @@ impl CallingSsh<'_> {
     }
 
     /// The lower-case keywords of the `Host` blocks that name the alias. They come from the files that `ssh -v` lists,
-    /// because `ssh -G` prints an explicit default like no setting.
+    /// because `ssh -G` cannot show whether a block sets an option to its default value.
     pub fn alias_keywords(&self) -> Vec<String> {
         // Only -F selects files. Other options could hide the log or require a command.
         let mut command = Command::new(&self.program);
