@@ -136,9 +136,14 @@ impl Canceller<'_> {
 
     /// Keeps an ended job from being retried. Returns whether it was due for a retry or already has a next attempt,
     /// which `cancel_all_attempts` then cancels.
-    fn cancel_retry(&mut self, id: JobId) -> bool {
+    fn cancel_retry(&mut self, id: JobId, end: &EndRecord) -> bool {
         let store = &self.session.store;
-        let Ok(job) = store.load(id) else { return false };
+        let Ok(mut job) = store.load(id) else { return false };
+        // Use `end`, which the job's host has reported, if the record has none. A full disk can keep it from being written.
+        if let JobProgress::Started(start) = job.progress {
+            job.progress = JobProgress::Ended(Some(start), end.clone());
+        }
+
         if !awaits_retry(store, &job) {
             return store.next_attempt(&job.record).is_some();
         }
@@ -301,7 +306,7 @@ impl Canceller<'_> {
                     }
                     if !job.is_cancellable() {
                         self.report_already_ended(id, end);
-                    } else if self.cancel_retry(id) {
+                    } else if self.cancel_retry(id, end) {
                         self.pending_job_ids.remove(&id);
                     }
                 }
@@ -364,7 +369,7 @@ impl Canceller<'_> {
 
     fn report_already_ended(&mut self, id: JobId, end: &EndRecord) {
         self.pending_job_ids.remove(&id);
-        if self.cancel_retry(id) {
+        if self.cancel_retry(id, end) {
             return;
         }
         if self.is_singled_out(id) || end.state == JobState::Lost {

@@ -1,12 +1,13 @@
 //! The order of detached jobs, and the time between their attempts.
 
 use std::fs;
+use std::process::Command;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 
-use super::fixture::{Caller, Cluster};
+use super::fixture::{Caller, Cluster, wait_until_ended};
 use crate::command::Outcome;
 use crate::support::wait::{ensure, eventually};
 
@@ -54,6 +55,34 @@ fn job_cancelled_between_attempts_is_not_revived() {
 
     assert_eq!(job(&cluster, &id)["state"], "cancelled");
     assert_eq!(stdout(&cluster, "rerun --failed"), "");
+}
+
+#[test]
+fn cancel_prevents_retry_if_end_cannot_be_recorded() {
+    let cluster = Cluster::start(&[0]);
+    let (id, runner) = fail_first_attempt(&cluster);
+
+    // A job whose supervisor is gone and has recorded no end is lost, as after a power cut.
+    let record = cluster.hosts[0].path(&format!(".local/state/peermon/jobs/{id}"));
+    let start: Value = serde_json::from_slice(&fs::read(record.join("start.json")).unwrap()).unwrap();
+    wait_until_ended(&start["owner"]["pid"].to_string());
+    fs::remove_file(record.join("end.json")).unwrap();
+
+    // A file size limit of zero acts like a full disk: links can be made, but nothing can be written.
+    let cancel = cluster.hosts[0].job_command(&format!("cancel {id}"));
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-c", "trap '' XFSZ; ulimit -f 0; exec \"$@\"", "sh"]);
+    shell.arg(cancel.get_program()).args(cancel.get_args());
+    shell.env_clear().envs(cancel.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    let outcome = Outcome::from(shell.output().unwrap());
+    let is_end_recorded = record.join("end.json").exists();
+    kill(runner, Signal::SIGCONT).unwrap();
+    assert!(outcome.code == Some(0) && !is_end_recorded, "{outcome:?}");
+
+    // `wait` returns only when no further attempt can follow.
+    cluster.hosts[0].job_command(&format!("wait {id}")).output().unwrap();
+    let first = job(&cluster, &id);
+    assert_eq!(json!([first["state"], first["rerun_as"]]), json!(["cancelled", null]), "{outcome:?}");
 }
 
 #[test]
