@@ -91,10 +91,19 @@ pub(super) fn check(
     hosts[1..].reverse();
     hosts.sort_by_key(|host| !is_conclusive(host));
     let host_count = hosts.len();
-    let CheckResult { accepting_host, failed_hosts } = match search.check_hosts(hosts) {
-        Err(GiveUp::Error(failure)) => return Err(failure),
-        result => result.unwrap_or_default(),
+    let inconclusive_host = hosts.iter().copied().find(|host| !is_conclusive(host));
+    let mut check_hosts = |hosts| match search.check_hosts(hosts) {
+        Err(GiveUp::Error(failure)) => Err(failure),
+        result => Ok(result.unwrap_or_default()),
     };
+    let CheckResult { mut accepting_host, failed_hosts } = check_hosts(hosts)?;
+
+    // Ask this host even if the checks gave up before they reached it. It may be the only one with the job's files.
+    if accepting_host.is_none()
+        && let Some(host) = inconclusive_host
+    {
+        accepting_host = check_hosts(vec![host])?.accepting_host;
+    }
 
     // ssh may have added a host key.
     let key = current_key();

@@ -197,3 +197,8 @@ fn wrong_ssh_config_is_no_outage() {
 fn new_user_is_asked_about_the_best_host() {
     run("new_user_is_asked_about_the_best_host");
 }
+
+#[test]
+fn program_on_the_busy_desktop_alone_is_accepted() {
+    run("program_on_the_busy_desktop_alone_is_accepted");
+}

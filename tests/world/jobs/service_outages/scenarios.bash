@@ -53,12 +53,12 @@ path.write_text(json.dumps(contents))
 END_OF_PYTHON
 }
 
-# start_desktop_network: the submitting host takes jobs too, as do hosts 3 and 4.
+# start_desktop_network [GPUS...]: the submitting host takes jobs too, as do hosts 3 and 4, and one more per argument.
 start_desktop_network() {
-    start_faulty_network 0 0
+    start_faulty_network 0 0 "$@"
     stop_daemon 2
     spawn_daemon 2 peermon --no-tcp --port 2004 --client-port 2 --advertise "$NET.2" --name node2
-    eventually has_hosts 3
+    eventually has_hosts $((3 + $#))
     as_ada mkdir placed
     # shellcheck disable=SC2016 # the job expands it
     printf '#!/bin/sh\nhostname >placed/$PEERMON_JOB_ID\nprintenv RATE || echo unset\n' >report
@@ -548,4 +548,17 @@ new_user_is_asked_about_the_best_host() {
     SSH_ASKPASS=/tmp/bin/answer SSH_ASKPASS_REQUIRE=force on 2 script -qec 'peermon run --detach -- ./report' /dev/null
     eventually grep -rq node placed
     omits node2 cat placed/*
+}
+
+# The check at submission gives up after four hosts that fail alike.
+program_on_the_busy_desktop_alone_is_accepted() {
+    start_desktop_network 0 0
+    set_load 2 30
+    eventually has_hosts 1 --where 'load > 20'
+    mkdir scratch
+    on 2 mount -t tmpfs tmpfs scratch
+    on 2 cp report scratch
+
+    on 2 script -qec 'peermon run --detach -- scratch/report' /dev/null
+    eventually grep -rq node2 placed
 }
