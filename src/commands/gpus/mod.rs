@@ -70,7 +70,8 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
         console.print(&gpus::format_table(&rows, console.colour_style()))?;
     }
 
-    if !args.free {
+    // With `--json`, stay quiet, because cron would mail the note on every run.
+    if !args.free && !args.json {
         report_down_hosts(&hosts, &table, console);
     }
 

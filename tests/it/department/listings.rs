@@ -128,6 +128,7 @@ fn gpus_names_the_servers_that_are_down() {
             assert!(line_with(&outcome.stderr, "down").contains(name), "{outcome:?}");
         }
         assert_eq!(run(&daemon, "gpus --free").expect_success().stderr, "");
+        assert_eq!(run(&daemon, "gpus --json").expect_success().stderr, "");
     }
 
     // Its last readings show that oak has no GPUs.
