@@ -1,4 +1,7 @@
 //! `peermon query --check` and `--check-limit`: tests this host, whether or not it is eligible for work.
+//!
+//! A mismatch exits 4 with `--check`, and 1 with `--check-limit`. The latter is for GNU `parallel --limit`, which takes 1
+//! to mean "start no more jobs". Only `--check` can be combined with `--wait`.
 
 use std::thread;
 

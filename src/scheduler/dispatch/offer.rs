@@ -50,8 +50,11 @@ pub struct Offer<'a> {
 }
 
 impl Offer<'_> {
-    /// Builds the description. `has_evidence` says whether similar jobs do better elsewhere, and its argument sets how
-    /// recent they must be. It is slow, so it is called only if the caller knows of failures on this host.
+    /// Builds the description. `has_evidence` says whether similar jobs do better elsewhere. It counts the jobs placed
+    /// since about the submission of the host's failing jobs (`FailingJobs`), or of this job (`ThisJob`). It is slow, so
+    /// it is called only if the caller knows of failures on this host.
+    ///
+    /// With `lacks_evidence`, the job is not a trial, so its failure cannot confirm the host's blame.
     pub fn describe(self, now: Timestamp, policy: &mut StartPolicy, has_evidence: impl Fn(Since) -> bool) -> SweepJob {
         // Record evidence against a suspected host, so that it is tried last. After the user's own mistake all hosts
         // are suspected, and a broken one would be chosen first, because it is the first to be free.
