@@ -64,7 +64,7 @@ fn full_disk_leaves_no_partial_key() {
     let mut command = sandbox.program("unshare", "--mount sh -c");
     let output = command.arg(script).arg(sandbox.home.path()).arg(binary()).output();
     let outcome: Outcome = match output {
-        Ok(output) if output.status.code() != Some(77) => output.into(),
+        Ok(output) if output.status.code() != Some(77) && !output.stderr.starts_with(b"unshare:") => output.into(),
         Ok(_) | Err(_) => return skip::because("root is not permitted to mount"),
     };
     assert_eq!(outcome.stdout, "exit 1\nfiller\n", "{outcome:?}");
