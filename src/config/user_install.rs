@@ -16,10 +16,12 @@ use crate::os::process::privileges;
 /// the XDG data directory.
 const HOSTS_DIRECTORY: &str = "peermon/hosts";
 
-/// Whether clients should ignore `port`: the installer chose it for other hosts only, no daemon here uses it, and this
-/// host has a system installation to use instead.
+/// Whether clients should ignore `port`. All of these must hold:
 ///
-/// The user's systemd unit likewise skips a host that has a system installation and on which the installer never ran.
+/// - This host has a system installation to use instead.
+/// - The installer never ran on this host.
+/// - No daemon here has a socket for the port.
+/// - The installer chose the port on another host.
 pub(super) fn is_port_for_other_hosts(environment: &Environment, port: Port) -> bool {
     let Some(hosts) = environment.data_folder.as_ref().map(|data| data.join(HOSTS_DIRECTORY)) else { return false };
     let has_socket = |endpoint: &DaemonEndpoint| matches!(endpoint, DaemonEndpoint::Unix(path) if path.exists());

@@ -99,8 +99,8 @@ fn command_differences(snapshot: &JobSnapshot, ids: &[JobId]) -> BTreeMap<JobId,
     sweeps::differences(records.map(|record| (record.id, title(record), shell::join(&record.command))))
 }
 
-/// Prints the log of a job, and those of its retries. With `--follow`, it waits for each attempt to end before it looks
-/// for the next.
+/// Prints the log of one attempt, and then calls itself for the retry, if there is one. With `--follow`, it waits for
+/// the attempt to end before it looks for the retry.
 fn print_attempts(
     session: &JobSession,
     snapshot: &JobSnapshot,

@@ -31,7 +31,8 @@ impl RepeatFilter {
         }
     }
 
-    /// Takes the next part of the current log, and returns what to print.
+    /// Takes the next part of the current log, and returns what to print. Bytes are withheld while they repeat an
+    /// earlier log. After a log `AB`, the part `A` returns nothing, and the next part `XC` returns `AXC`.
     pub fn filter(&mut self, bytes: &[u8]) -> Vec<u8> {
         let offset = self.current.length;
         self.current.length += bytes.len();

@@ -67,8 +67,8 @@ impl Job {
         if self.is_fitted(query) {
             let assignment = fit_slots(&ranking.eligible, self.request, self.slots, &refusing);
             move_to_front(&assignment, ranking);
-            // For a total of CPUs in equal slots, fitting only orders the hosts, and the slots are assigned again
-            // below.
+            // Fitting may give the hosts different numbers of slots. If a total of CPUs must be divided equally, keep
+            // only the new order of the hosts, and divide the total below.
             if !self.format.traits().needs_equal_slots || self.host_count().is_some() {
                 return assignment;
             }

@@ -24,7 +24,7 @@ pub(super) fn write_deepspeed_hostfile(
     let mut gpu_selections = Vec::new();
     for host_slots in &mut slots_by_host {
         let count = host_slots.slots.map_or(request.map_or(1, |request| request.count), |slots| slots as usize);
-        // With `-s gpus`, `None` selects all usable GPUs of one vendor.
+        // `count` is the number of GPUs to use on this host. `-s gpus` gives `None`: all usable GPUs of one vendor.
         let count = (args.slots != Some(SlotsArg::Gpus)).then_some(count);
         let granted_mask = granted_gpus.get(&host_slots.host.id).copied().unwrap_or(0);
         let selection = GpuSelection::new(host_slots.host, request, count, granted_mask);

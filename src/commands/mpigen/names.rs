@@ -49,8 +49,8 @@ pub(super) fn hostfile_entries(
         }
     }
 
-    // These hosts need an IPv6 address, which the format cannot hold. The error cites only one name problem, which
-    // may be that of any chosen host. Failed lookups are preferred, because they sort last in `HostNameProblem`.
+    // Fail if a host needs an IPv6 address that the format cannot hold. The error cites one name problem of any chosen
+    // host. It takes the last in sort order, to prefer a failed lookup.
     if !unsupported_hosts.is_empty() {
         return Err(unsupported_address_error(
             &unsupported_hosts,

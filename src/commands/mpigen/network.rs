@@ -1,7 +1,7 @@
-//! Names the launcher options that a lab's network needs, which a host file cannot hold.
+//! Suggests the `mpirun` options that a lab's network needs, because a host file cannot hold them.
 //!
 //! MPI libraries assume that every interface leads to every host. A bridge such as docker0 has the same address on all
-//! hosts, so a rank that uses it connects to its own host.
+//! hosts, so a process that uses it connects to its own host.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -93,8 +93,8 @@ fn describe_risk(hosts: &[&HostView], own_address: IpAddr, interfaces: &[LocalAd
     advertised.or_else(|| Some(format!("this host also has the interface {}", local?.interface)))
 }
 
-/// The fewest subnets of one size, /16 to /24, that contain the hosts. The longest prefix wins ties: 10.0.0.5 and
-/// 10.0.1.5 give 10.0.0.0/23. Open MPI does not compare the real netmasks.
+/// Covers the hosts with as few subnets as possible, and then makes those as small as possible. All have one size, from
+/// /16 to /24. For example, 10.0.0.5 and 10.0.1.5 give 10.0.0.0/23. Open MPI does not need the real netmasks.
 fn covering_subnets(hosts: &[&HostView]) -> String {
     let subnets = |length| -> BTreeSet<IpNet> {
         hosts.iter().flat_map(|host| IpNet::new(host.address, length)).map(|subnet| subnet.trunc()).collect()

@@ -21,7 +21,6 @@ use crate::model::{BlockedOperation, HostView};
 use crate::scheduler::placement::RankedHost;
 use crate::scheduler::placement::{Filter, Ranking, SortKey};
 
-/// The output format.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Format {
     Table,
@@ -32,12 +31,10 @@ pub(super) enum Format {
     Count,
 }
 
-/// The host selection and output options.
 pub(super) struct HostListing {
     format: Format,
     /// The columns, or the format's default ones if empty.
     fields: Vec<Field>,
-    /// Whether hosts are shown by name or address.
     naming: HostNamingMode,
     style: ColourStyle,
     query: HostQuery,
@@ -91,8 +88,8 @@ impl HostListing {
             count = 1;
         }
 
-        // Every round of the wait asks for `count` hosts, whatever their CPUs. The wait then limits the query to the
-        // hosts that it obtained.
+        // The closures exist for callers that wait for CPUs. A listing always needs `count` hosts and no CPUs. After
+        // the wait, the query selects only the hosts that were obtained.
         let choose_hosts = |_: &HostQuery, _: &mut HostSelectionRound<'_>| count;
         let count_missing_cpus = |_: &[RankedHost<'_>]| 0;
         let (reply, _) =
@@ -101,7 +98,6 @@ impl HostListing {
         Ok(())
     }
 
-    /// Fetches and renders the hosts.
     pub fn fetch(&mut self) -> Result<RenderedOutput, Failure> {
         let mut reply = match self.awaited_reply.take() {
             Some(reply) => reply,
@@ -169,7 +165,6 @@ impl HostListing {
         RenderedOutput { text, explanation, warnings, incomplete_result_error: shortfall }
     }
 
-    /// The error to report if too few hosts were found.
     fn shortfall_error(
         &self,
         rows: usize,

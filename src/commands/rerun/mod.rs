@@ -138,7 +138,8 @@ fn check_state(session: &JobSession, snapshot: &JobSnapshot, job: &Job, is_force
         job.summary.hosts.len() > 1 && job.summary.hosts.iter().any(|name| is_unavailable(name.as_str()));
     let may_be_running =
         state == JobState::Lost && (is_unconfirmed || has_unavailable_rank || job.has_leftover_processes());
-    // Refuse to start a second copy. If the job has already been rerun, `resubmit` reports that instead.
+    // Refuse to start a second copy of a job that may be running. If it has already been rerun, `resubmit` reports that
+    // instead.
     if may_be_running && !is_forced && session.store.read_rerun(id).is_none() {
         let note = job.note.as_ref().map_or_else(String::new, |note| format!(": {note}"));
         let message = format!("job {id} is lost, but may still be running{note}");
@@ -147,7 +148,8 @@ fn check_state(session: &JobSession, snapshot: &JobSnapshot, job: &Job, is_force
     Ok(())
 }
 
-/// Returns the status of the submitting process, which reports its own errors, or `None` if another command was first.
+/// Returns the status of the submitting process, which reports its own errors. Returns `None` if another command has
+/// rerun the job, or holds the lock to do so.
 fn resubmit(session: &JobSession, record: &JobRecord, overrides: &Overrides) -> Result<Option<ExitStatus>, Failure> {
     let id = record.id;
     let store = &session.store;
@@ -155,8 +157,8 @@ fn resubmit(session: &JobSession, record: &JobRecord, overrides: &Overrides) -> 
     let to_failure = |error: io::Error| Failure::new(Exit::Failed, format_args!("cannot rerun job {id}: {error}"), "");
 
     let saved = store.saved_submission(id).map_err(to_failure)?;
-    // The lock keeps two commands from rerunning one job; `Ok(None)` means that another command has it. If locking
-    // fails, both continue, but only one can create the record.
+    // The lock keeps two commands from rerunning one job. A locking error is ignored, because only one command can
+    // create the new job's record anyway.
     let lock = saved.as_ref().map(|_| store.lock_saved_submission(id));
     if let Some(rerun) = store.read_rerun(id) {
         store.remove_saved_submission(id);

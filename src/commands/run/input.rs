@@ -1,4 +1,6 @@
-//! Reports input that a detached job will not get. Nothing is read, because it may belong to a `while read` loop.
+//! Warns if `run --detach` is given standard input, which the job will not get.
+//!
+//! The input is never read, because it may belong to a `while read` loop around the command.
 
 use std::fs::{self, File};
 use std::io::{self, Seek};
@@ -38,9 +40,10 @@ fn has_unreported_input(source: &Path, id: JobId, store: &JobStore) -> io::Resul
         return Ok(false);
     }
 
+    // `is_pending` means that the input is open but still empty.
     let is_pending = poll(&mut [PollFd::new(input.as_fd(), PollFlags::POLLIN)], PollTimeout::ZERO)? == 0;
     let has_input = if is_pending { is_own_pipeline(source)? } else { rustix::io::ioctl_fionread(&input)? > 0 };
-    // A pipe does not show whether a loop reads it, so each is reported once.
+    // A loop may submit many jobs with the same pipe. Remember the pipe, and warn only for the first job.
     Ok(has_input && store.replace_last_use((metadata.ino(), getsid(None)?), id).is_none())
 }
 

@@ -166,7 +166,8 @@ pub(super) fn resubmit() -> io::Result<()> {
     process::exit(result.unwrap_or(Exit::Failed as i32))
 }
 
-/// `peermon hold launch`: runs the saved command line of a detached job, and exits.
+/// `peermon hold launch`: runs the saved command line of a detached job, and exits. The queue starts this process, so
+/// it builds the plan again and then restores what was saved at submission.
 pub(super) fn launch_detached() -> io::Result<()> {
     let detached = DetachedLaunch::receive()?;
     // Adopt the submitter's limits and priority. `shortfall` describes what this process could not get.

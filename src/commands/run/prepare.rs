@@ -41,7 +41,6 @@ const OPEN_FILES_LIMIT: rlim_t = 16_384;
 /// Time beyond the grace period for a host to confirm a stop, and for ssh to exit.
 const SHUTDOWN_MARGIN: Duration = Duration::from_secs(10);
 
-/// What the jobs are for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum JobLaunchMode {
     Single,
@@ -64,14 +63,15 @@ pub(crate) fn prepare_run<'a>(args: &RunArgs, console: &'a Console) -> Result<(J
     // avoids hosts on which the user's jobs keep failing.
     let may_wait = !args.no_wait && args.wait.flatten().is_none_or(|WaitTime(limit)| !limit.is_zero());
     plan.is_sweep_job = may_wait && (args.detach || !io::stdin().is_terminal());
-    // Show a warning only once if the messages of many jobs reach one terminal, as they also do under GNU parallel.
+    // A loop of jobs should print each warning only once. This applies to detached jobs, and to a sweep that writes to
+    // a terminal or runs under GNU parallel.
     let shares_terminal = console.is_stderr_terminal() || env::var_os("PARALLEL_SEQ").is_some();
     plan.shares_warnings = args.detach || plan.is_sweep_job && shares_terminal;
     plan.request.time_limit_seconds = args.time.map(|TimeLimit(seconds)| seconds);
     // `shape` hashes what decides which hosts can serve the job. Through max_job_time, that includes its time limit.
     plan.request.shape ^= u64::from(plan.request.time_limit_seconds.unwrap_or(0));
-    // With --mem-free, the host also counts memory that it has promised to other jobs. A job that cannot wait would
-    // fail on that, so it skips this check.
+    // The host checks `--mem-free` again, without the memory that it has promised to other jobs. `--no-wait` skips that
+    // check, because the job would fail instead of waiting.
     if !args.no_wait
         && let Some(MemorySize(bytes)) = args.job.choose.mem_free
     {

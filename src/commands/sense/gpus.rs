@@ -51,8 +51,8 @@ const EXTRA_TIMEOUT_PER_GPU: Duration = Duration::from_secs(9);
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(60);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(3_600);
 
-/// The reader: prints readings until the GPUs have been idle for [`READER_IDLE_TIMEOUT`].
-/// With `exit_if_idle`, it exits at once if the first reading finds them idle.
+/// The reader: prints readings until the GPUs have been idle for [`READER_IDLE_TIMEOUT`]. With `exit_if_idle`, one idle
+/// first reading is enough. The supervisor uses that to check idle GPUs once a minute.
 pub(super) fn run_reader_loop(
     machine: &LocalMachine,
     settings: &Sense,
@@ -154,7 +154,6 @@ enum SupervisorEvent {
     /// The daemon wants a fresh reading.
     ReadingRequested,
     Reading(Gpus),
-    /// The reader closed its output.
     ReaderOutputClosed,
 }
 
@@ -184,6 +183,8 @@ impl GpuReaderSupervisor<'_> {
 
         // Unlike the boot clock, `Instant` stops during a suspend, as the reader does.
         let mut last_reading_at = Instant::now();
+        // Only the second reading after a request certainly answers it, because the first may have begun earlier.
+        // `is_request_forwarded` is set until the first reading, and `was_requested` from then until the second.
         let mut was_requested = false;
         let mut is_request_forwarded = false;
         loop {
@@ -205,7 +206,6 @@ impl GpuReaderSupervisor<'_> {
                     }
 
                     last_reading_at = Instant::now();
-                    // This reading may have begun before the request, so only the next one certainly answers it.
                     was_requested = is_request_forwarded;
                     is_request_forwarded = false;
                 }

@@ -44,7 +44,6 @@ use args::SetupStep;
 const PEER_DISCOVERY_TIMEOUT: Duration = Duration::from_secs(6);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Runs one step.
 pub(super) fn run(step: &SetupStep, console: &Console) -> Result<Exit, Failure> {
     match step {
         SetupStep::Ports { port, client_port } => PortsInUse::snapshot()
@@ -58,7 +57,6 @@ pub(super) fn run(step: &SetupStep, console: &Console) -> Result<Exit, Failure> 
     }
 }
 
-/// A snapshot of the ports in use on this host.
 struct PortsInUse {
     udp: BTreeSet<u16>,
     tcp: BTreeSet<u16>,
@@ -229,7 +227,8 @@ fn print_next_steps(daemon_scope: DaemonScope, seeds: &[String], console: &Conso
     Ok(Exit::Success)
 }
 
-/// Fails if the silent seed is running `peermon invite`. The seed is then up, so waiting would not help.
+/// Fails if `seed`, which has not answered the new daemon, is running `peermon invite`. That host is up and probably
+/// has another key, so waiting would not help.
 fn reject_unused_invitation(seed: &str, scope: DaemonScope) -> Result<(), Failure> {
     if !HostAddress::parse(seed, Port::GOSSIP).is_ok_and(|address| is_inviting(&address)) {
         return Ok(());
@@ -327,7 +326,6 @@ fn user_install_next_steps(environment: &Environment, settings: &DaemonSettings,
     steps
 }
 
-/// The installation prefix.
 fn install_prefix() -> PathBuf {
     let executable = env::current_exe().unwrap_or_default();
     executable.ancestors().nth(2).map(Path::to_owned).unwrap_or_default()

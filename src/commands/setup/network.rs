@@ -22,7 +22,6 @@ use crate::model::INTERFACES;
 use crate::os::fs::{atomic_file, nfs, text_file};
 use crate::os::{entropy, shell};
 
-/// The source of the cluster key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum KeySource<'a> {
     /// Keep the existing key, or stay open.
@@ -34,11 +33,7 @@ enum KeySource<'a> {
     Invitation,
 }
 
-/// Chooses where the key comes from. `--open` and `--key-file` decide first. Otherwise an existing key stays, even with
-/// `--new-key`. A missing key is generated with `--new-key`. Without that option, a host that needs a key fetches one
-/// if `--join` is given, and otherwise generates one.
-///
-/// `is_keyless_allowed` is set for an upgrade, for an image, and if the settings allow running without a key.
+/// `is_keyless_allowed` is set for an upgrade, for a system image, and if the settings allow running without a key.
 fn key_source<'a>(args: &'a NetworkArgs, has_key: bool, is_keyless_allowed: bool) -> KeySource<'a> {
     match &args.key_file {
         _ if args.open => KeySource::Open,
@@ -71,7 +66,7 @@ pub(super) fn configure_network(args: &NetworkArgs, console: &Console) -> Result
         };
 
     let mut files = NetworkFiles::open(args, &daemon_config)?;
-    // `confirm_missing` succeeds if the file exists.
+    // `Ok` means that the key exists. `confirm_missing` only adds a retry, in case NFS has cached its absence.
     let has_key = nfs::confirm_missing(files.key_path, fs::symlink_metadata).is_ok();
     let is_keyless_allowed =
         args.upgrade || args.image || files.settings.parse_and_validate()?.gossip.require_key == Some(false);

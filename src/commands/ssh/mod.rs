@@ -92,8 +92,7 @@ fn execute(
     let console = launcher.console();
     let environment = &launcher.query().settings.environment;
     let is_watched = args.verbose || console.is_stderr_terminal();
-    // Name the host to a watching user. Otherwise name it only for a shell, which may show no prompt, unless -T
-    // is given.
+    // Name the host if the user is watching. Also name it for a shell without -T, which may show no prompt.
     let should_name_host =
         is_watched || args.command.is_empty() && starts_command_or_shell(args) && !args.ssh.no_terminal;
 

@@ -21,7 +21,7 @@ pub(super) fn log_in(args: &SshArgs, launcher: &Launcher<'_>, console: &Console)
         console.warn("without a remote command or shell, the GPUs are reserved for only 30 seconds");
     }
 
-    // Without a command or shell, as with `ssh -N`, nothing renews the grant, so it is requested as a `Listing`.
+    // The remote command or shell renews a `Session`. Without one, as with `ssh -N`, use `Listing`, which just expires.
     let purpose = if starts_command_or_shell(args) { ReservationPurpose::Session } else { ReservationPurpose::Listing };
     let mut requester = ReservationRequester::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), purpose);
     if args.command.is_empty() || io::stdin().is_terminal() {
@@ -30,6 +30,7 @@ pub(super) fn log_in(args: &SshArgs, launcher: &Launcher<'_>, console: &Console)
 
     let mut attempts = Attempts::default();
     let Connection { host, grant, ssh, .. } = attempts.connect(launcher, &mut requester, |_| Ok(()))?.remove(0);
+    // `may_decline` says whether the login could do without this host. Only then may `execute` suggest `--exclude`.
     let has_other_host = attempts.policy.may_decline(clock::now(), host.id, &attempts.possible_hosts(), 1);
 
     // The ticket describes the grant to the remote command, which renews it until the session ends.

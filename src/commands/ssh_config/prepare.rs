@@ -31,7 +31,6 @@ use crate::os::shell;
 /// Stays below the ten unauthenticated connections that a jump host's sshd accepts by default (MaxStartups).
 const CONCURRENT_LOGINS_MAX: usize = 8;
 
-/// The result for one host.
 enum LoginCheckResult {
     Succeeded,
     NeedsForwardedAgent { fix: String },
@@ -62,6 +61,7 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
         hosts.into_iter().zip(outcomes).collect::<Vec<(&HostView, LoginCheckResult)>>()
     };
 
+    // Try every host, and try again where a key was unknown and has been recorded.
     let mut results = check_logins(select_hosts(&query, &table, console)?);
     if save_unknown_host_keys(&results, yes, console)? {
         let hosts_with_new_keys =
@@ -70,6 +70,7 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
         results.extend(retry_results);
     }
 
+    // Record the keys also under the addresses and short names that `mpirun` will use.
     let verified = results.iter().filter(|(_, result)| {
         matches!(result, LoginCheckResult::Succeeded | LoginCheckResult::NeedsForwardedAgent { .. })
     });
@@ -116,7 +117,8 @@ fn select_hosts<'t>(query: &HostQuery, table: &'t HostTable, console: &Console) 
     let names = query.settings.files.ssh.names.as_ref();
     let is_trusted =
         |host: &HostView| names.is_none_or(|names| names.iter().any(|pattern| pattern.matches(&host.name)));
-    // A host without readings is down, and may have the label that a filter asks for.
+    // A host without readings is down, and its labels and sizes are unknown. Assume that it matches a filter on those,
+    // so that the warning below names it.
     let may_match = |host: &HostView| {
         query.could_become_eligible(host, table) || host.lacks_readings() && query.needs_host_properties()
     };

@@ -74,7 +74,8 @@ fn missing_line(needs_logins: bool) -> Result<Option<String>, String> {
     Ok(Some(line))
 }
 
-/// A shell command that checks for credentials that work without an agent.
+/// The shell command with which cron checks for credentials, since it has no ssh agent. The command tests a key that
+/// opens with an empty passphrase, or else the Kerberos ticket. Returns `None` if the user has neither.
 fn credentials_test() -> Option<String> {
     let directory = dirs::home_dir()?.join(".ssh");
     let has_no_passphrase = |name: &&str| {

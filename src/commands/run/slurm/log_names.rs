@@ -3,7 +3,8 @@
 use std::env;
 use std::path::Path;
 
-/// Job and array ids all become `%j`, since each array task is its own job. Widths, as in `%4j`, are dropped.
+/// Turns every job id and array index into `%j`, because each array task is its own job in peermon. A pair joined by
+/// `_` or `-` is merged: `out-%A_%a.log` becomes `out-%j.log`. Widths, as in `%4j`, are dropped.
 pub(super) fn from_slurm(mut pattern: &str) -> Option<String> {
     let mut log = String::new();
     while let Some((text, rest)) = pattern.split_once('%') {

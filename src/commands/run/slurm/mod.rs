@@ -17,7 +17,8 @@ use options::{Equivalent, Request, Tasks};
 pub(crate) fn add_hint(failure: Failure) -> Failure {
     // A *request* is one option with its value, parsed as Slurm would.
     let mut requests = options::parse_slurm(&run_arguments());
-    // A flag such as `-d` takes no value here, so the word after it starts the job's command, which is not examined.
+    // In `-d python -c x`, the user means "detach", but `python` was parsed as the value of `-d`. The job's command
+    // starts there, so ignore the rest.
     if let Some(index) = requests.iter().position(|request| means_detach(request) && request.words.len() > 1) {
         requests.truncate(index + 1);
     }

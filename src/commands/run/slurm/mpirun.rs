@@ -1,6 +1,6 @@
-//! Finds a job's `mpirun` calls, so that `run` can warn if they lack a number of ranks.
+//! Finds a job's `mpirun` calls, so that `run` can warn if they do not say how many processes (*ranks*) to start.
 //!
-//! Batch systems supply that number. peermon does not, because a larger `-np` would then fail.
+//! A batch system gives `mpirun` that number. peermon gives it none, because `mpirun` would reject any larger `-np`.
 
 use crate::launch::script_position;
 

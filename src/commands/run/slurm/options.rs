@@ -27,13 +27,17 @@ enum Rule {
     Flag,
     /// Becomes `-n HOSTS`, or nothing for a single host.
     HostCount,
-    /// Gives advice, unless the value is listed as peermon's default.
+    /// Has no equivalent, and gives this advice. The listed values get no advice, because they are peermon's default.
     Advice(&'static str, &'static [&'static str]),
 }
 
 use Rule::{Advice, Flag, HostCount, Value};
 
-/// Each row has an option's names, the `peermon run` options or `--env` variable that cover it, and its translation.
+/// Each row has:
+///
+/// - The names of a Slurm or PBS option.
+/// - The `peermon run` options, or the `--env` variable, with which a user replaces it.
+/// - The rule that translates it.
 const TABLE: &[(&str, &str, Rule)] = &[
     ("--job-name -J pbs:-N", "--name", Value(unchanged)),
     ("--time -t", "--time", Value(|time, _| time_limit(time, 'm'))),
@@ -105,8 +109,7 @@ impl Request {
     /// Whether the `given` options of `peermon run` override this one, as those of sbatch would.
     pub fn is_covered_by(&self, given: &[Self]) -> bool {
         let Some((_, names, _)) = self.row() else { return false };
-        // A row may name a variable instead of options. `--env NAME=VALUE` then covers it, and has already been
-        // shortened to `--env NAME`.
+        // `--env NAME=VALUE` has already been shortened to `--env NAME`.
         given.iter().any(|option| option.is_one_of(names) || option.name == "--env" && option.value == *names)
     }
 
