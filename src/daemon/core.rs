@@ -57,20 +57,17 @@ const POLL_TIMEOUT_MAX: Duration = Duration::from_secs(1);
 const ADDRESS_SCAN_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const ADDRESS_SCAN_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
-/// How often rejected datagrams are summarised in the log.
 const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Minimum time between reloads, however often SIGHUP arrives.
 const RELOAD_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// The state of the core thread.
 #[derive(Debug)]
 pub(super) struct CoreThread {
     pub transport: Transport,
     pub shared: Arc<SharedState>,
     pub waker: Arc<Waker>,
     pub commands: Receiver<CoreCommand>,
-    /// Snapshot requests from the client thread; `snapshot_replies` carries the replies.
     pub snapshot_requests: Receiver<SnapshotRequest>,
     pub snapshot_replies: Sender<Snapshot>,
     /// The rows of the last snapshot, reused if unchanged.
@@ -79,9 +76,7 @@ pub(super) struct CoreThread {
     pub last_rows: LastRows,
     /// `None` if history is disabled.
     pub history: Option<HistorySampleSender>,
-    /// Set when a reload is requested.
     pub reload_requested: Arc<AtomicBool>,
-    /// Requests to the seed resolver.
     pub resolver: Sender<ResolverRequest>,
     /// Where the settings are reloaded from.
     pub source: DaemonConfigSources,
@@ -118,7 +113,12 @@ impl CoreThread {
         Poller::new(&descriptors)
     }
 
-    /// Runs until [`CoreCommand::Stop`].
+    /// Runs until [`CoreCommand::Stop`]. Each pass waits for input or a timer, and then handles, in this order:
+    ///
+    /// - datagrams from other daemons
+    /// - commands from other threads
+    /// - periodic work, reservations, job listings and metrics
+    /// - requests for a snapshot, which therefore includes all of these changes
     pub fn run(mut self, mut poller: Poller) {
         let mut buffer = ReceiveBuffer::default();
         let mut housekeeping = HousekeepingSchedule::new(clock::now(), self.settings.interval.get());
@@ -157,8 +157,8 @@ impl CoreThread {
                     }
                     CoreCommand::ListJobs(mut call) => {
                         if let Some(user) = call.user {
-                            // Look up the name even if the listing has it, so that it is cached before any name service
-                            // outage.
+                            // If the request lacks the user's name, take it from the cache. Ask the cache in any case,
+                            // so that it learns the name before the name service fails.
                             let cached =
                                 self.reservations.user_name(user).unwrap_or_else(|| format!("user {}", user.0));
                             call.viewer.name.get_or_insert(cached);
@@ -265,7 +265,7 @@ impl CoreThread {
             self.transport.handle_input(NodeInput::LocalStateChanged);
         }
 
-        // The first request gets the sample from startup. Publishing it can make another one due.
+        // The first sample was already taken at startup. Publishing it can make another one due, hence the loop.
         while std::mem::take(&mut self.transport.is_sample_due) {
             match self.sensors.take_initial_sample() {
                 Some(sample) => self.publish_sample(sample),
@@ -577,7 +577,6 @@ impl CoreThread {
                     self.transport.handle_input(NodeInput::AddressChanged(identity));
                 }
             }
-            // Keep the current name.
             Err(error) => debug!("{error}"),
         }
     }
@@ -626,7 +625,6 @@ impl CoreThread {
     }
 }
 
-/// Deadlines and state of the housekeeping tasks.
 #[derive(Debug)]
 struct HousekeepingSchedule {
     clock_jump_detector: ClockJumpDetector,

@@ -45,7 +45,6 @@ const NEXT_LOCK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Least time between two reports that locks cause. Each report goes to all hosts.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// Another network's lock on a GPU.
 #[derive(Clone, Copy, Debug)]
 struct OtherNetworkLock {
     kind: GpuLockKind,
@@ -54,7 +53,6 @@ struct OtherNetworkLock {
     since: Timestamp,
 }
 
-/// The core thread's view of the locks.
 #[derive(Debug, Default)]
 pub(super) struct GpuLocks {
     /// The names under which GPUs are locked. A GPU can have several, which share its *slot*: its bit in the GPU masks.
@@ -76,7 +74,6 @@ pub(super) struct GpuLocks {
 }
 
 impl GpuLocks {
-    /// Replaces the ids with those of a new sensor reading.
     pub fn set_gpu_ids(&mut self, ids: Vec<GpuId>) {
         if self.ids != ids {
             self.ids = ids;
@@ -149,8 +146,8 @@ impl GpuLocks {
     /// Updates this daemon's locks and finds those of other networks. After an error, the GPUs of other networks stay
     /// as they were last seen.
     fn lock_and_probe(&mut self, now: Timestamp, wanted_gpu_mask: u32) -> io::Result<()> {
-        // Removing a lock releases it. Keep a `Grant` lock while its GPU is granted, and a `Next` lock until it expires
-        // or its GPU is granted or no longer wanted.
+        // Removing a lock releases it. Keep a `Grant` lock while its GPU is granted. Keep a `Next` lock until it
+        // expires, as long as its GPU is wanted but not granted.
         let granted = self.ledger_state.granted;
         self.granted_gpu_locks.retain(|id, _| granted & id.mask() != 0 && self.ids.contains(id));
         self.next_locks.retain(|id, (_, expires_at)| wanted_gpu_mask & !granted & id.mask() != 0 && now < *expires_at);
@@ -164,8 +161,8 @@ impl GpuLocks {
             }
 
             let Some((kind, uid)) = self.lock_or_find_conflict(id)? else { continue };
-            // If requests here wait for this GPU, take or renew the `Next` lock, unless another network is already
-            // next.
+            // Another network has this GPU. If a request here waits for it, take the `Next` lock or extend its time,
+            // unless the other network is itself next.
             if kind != GpuLockKind::Next && wanted_gpu_mask & id.mask() != 0 {
                 let lock = match self.next_locks.remove(&id) {
                     Some((lock, _)) => Some(lock),
@@ -190,8 +187,11 @@ impl GpuLocks {
         Ok(())
     }
 
-    /// Takes the `Grant` lock if the GPU is granted here. Returns the kind of lock by which another network keeps this
-    /// one from the GPU, with the user if it is a `Job` lock. A GPU that a job of this network holds has no conflict.
+    /// Returns the lock by which another network keeps this one from the GPU, with the user if it is a `Job` lock. Also
+    /// takes the `Grant` lock if the GPU is granted here.
+    ///
+    /// A GPU that is held here has no conflict. A GPU that is only granted here yields to another network's `Job` or
+    /// `Grant` lock. Any other GPU also yields to a `Next` lock.
     fn lock_or_find_conflict(&mut self, id: GpuId) -> io::Result<Option<(GpuLockKind, Option<u32>)>> {
         let GrantedGpuMasks { granted, held } = self.ledger_state;
         let is_granted = granted & id.mask() != 0;
@@ -207,7 +207,6 @@ impl GpuLocks {
             {
                 self.granted_gpu_locks.insert(id, lock);
             }
-            // If the lock could not be taken, another network granted the GPU first.
             (!is_held && !self.granted_gpu_locks.contains_key(&id)).then_some(GpuLockKind::Grant)
         } else if is_taken(GpuLockKind::Grant)? {
             Some(GpuLockKind::Grant)

@@ -124,7 +124,6 @@ impl ReservationService {
         self.names.get(uid)
     }
 
-    /// Answers a client.
     pub fn handle_reservation_call(&mut self, transport: &mut Transport, call: ReservationCall) {
         let now = clock::now();
         let local_id = transport.membership.node().id();
@@ -295,8 +294,8 @@ fn answer_hold_request(
     job: Option<HeldJob>,
 ) -> HoldReservationAnswer {
     match job {
-        // Refuse a request that names another host, unless its job is already running, because this host's id changes
-        // with its address. A running job sends a nonzero mask even if it uses no GPU.
+        // Refuse a request that names another host. A running job is exempt, because this host's id changes with its
+        // address. The mask is zero only before the job starts, even if the job uses no GPU.
         _ if hold.host != local_id && hold.active_gpu_mask == 0 => HoldReservationAnswer::WrongDaemon,
         Some(job) => endpoint.ledger.hold_job(clock::now(), hold, owner, job),
         None => endpoint.ledger.hold(clock::now(), hold, owner),

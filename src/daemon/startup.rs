@@ -93,7 +93,6 @@ pub enum StartError {
     },
 }
 
-/// Everything that is acquired at startup.
 #[derive(Debug)]
 pub(super) struct StartupResources {
     pub name: HostName,
@@ -143,8 +142,8 @@ impl StartupResources {
         let legacy_tcp = settings.legacy_port.map(listen_tcp).transpose()?;
 
         let dirs = runtime_dirs(&options.source, options.detached);
-        // If only one directory is possible, create it before dropping privileges, because the system directory needs
-        // root.
+        // The system directory needs root, so create a sole candidate before dropping privileges. An error is handled
+        // later, as a failure to create the client socket.
         let sole_runtime_dir = if let [sole_runtime_dir] = &dirs[..] { Some(sole_runtime_dir) } else { None };
         let create_dir_result = sole_runtime_dir.map(|sole_runtime_dir| {
             runtime::ensure_dir(sole_runtime_dir, socket_access(settings.scope), target_account)
@@ -180,12 +179,11 @@ impl InitialConfig {
         let keyring = read_keyring(settings)?;
         let seeds = seeds::ip_literal_seeds(&seed_hosts);
 
-        // Decide whether a daemon whose seeds are on loopback may advertise a network address. Normally it may only if
-        // it has a key.
+        // Decide whether a daemon whose seeds are on loopback may advertise a network address. Daemons on loopback and
+        // on the network reject each other, so it does as the seed on this machine does. However, a daemon without a
+        // key does not follow a seed with a key onto the network.
         //
-        // If a seed on this machine already has an address (`waits_for` is `None`), this daemon follows that seed,
-        // because daemons on loopback and on the network reject each other's addresses. However, a daemon without a key
-        // does not follow a seed with a key onto the network.
+        // If that seed is absent or still waits for an address, only a daemon with a key may leave loopback.
         let may_leave_loopback = match local_seed {
             Some(seed) if seed.waits_for.is_none() => {
                 !seed.address.is_loopback() && (keyring.has_secret_key() || !seed.keyed)
@@ -256,7 +254,6 @@ impl Listeners {
     }
 }
 
-/// The account to switch to, if any.
 fn account_to_switch_to(daemon_scope: DaemonScope) -> Result<Option<Account>, StartError> {
     let current_uid = privileges::current_uid();
     match (daemon_scope, current_uid) {

@@ -38,7 +38,6 @@ const CLIENTS_MAX: usize = 1_200;
 const RESERVED_FDS_MIN: u64 = 32;
 const RESERVED_FDS_MAX: u64 = 64;
 
-/// Timeout for an idle connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Timeout for completing a request after its first byte.
@@ -60,7 +59,6 @@ const WAKEUPS_PER_WATCHDOG_TIMEOUT: u32 = 4;
 /// How long accepting pauses when file descriptors run out.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// A listening socket.
 #[derive(Debug)]
 pub(super) enum ClientListener<'a> {
     Unix(&'a UnixListener),
@@ -112,7 +110,6 @@ enum Stream {
 }
 
 impl Stream {
-    /// Identifies the client.
     fn client(&self) -> ClientProcess {
         match self {
             Self::Unix(stream) | Self::Unauthorized(stream) => match getsockopt(stream, sockopt::PeerCredentials) {
@@ -166,12 +163,10 @@ struct Connection {
     subscription: Option<SubscriptionTopic>,
     /// The reply that is being sent, and the number of its bytes that have been written.
     reply: Option<(SharedReply, usize)>,
-    /// Close after this reply.
     should_close_after_reply: bool,
     deadline: Timestamp,
 }
 
-/// Whether a connection stays open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ConnectionAction {
     KeepOpen,
@@ -301,7 +296,8 @@ pub(super) fn serve(
     let max_wait = super::notify::watchdog_timeout().map(|limit| limit / WAKEUPS_PER_WATCHDOG_TIMEOUT);
 
     loop {
-        // Check `stop` before each wait, because `take_events` below may have cleared the wake-up that announced it.
+        // A stop uses the same waker as reservation events. `take_events` below clears that waker, so check `stop`
+        // before each wait.
         if stop.load(Ordering::Acquire) {
             handler.shutdown();
             return;
@@ -435,7 +431,6 @@ fn accept_clients(
     Ok(())
 }
 
-/// Closes connections while too many reply bytes are unsent.
 fn enforce_unsent_bytes_limit(connections: &mut Vec<Connection>) {
     while connections.iter().map(Connection::unsent_bytes).sum::<usize>() > UNSENT_BYTES_MAX {
         evict_soonest_expiring_connection(connections);

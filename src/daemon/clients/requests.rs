@@ -43,7 +43,6 @@ use crate::wire::legacy;
 /// How long an encoded table is reused, so that a burst of clients costs no more than one.
 const TABLE_CACHE_AGE_MAX: Duration = Duration::from_millis(20);
 
-/// Maximum number of distinct gossip intervals in a checkup.
 const DISTINCT_GOSSIP_INTERVALS_MAX: usize = 1_000;
 
 /// Reservation requests allowed per user and second: enough for a hundred commands that each wait at sixteen hosts.
@@ -63,17 +62,13 @@ pub(crate) struct DaemonInfo {
     pub started_at: Timestamp,
     pub proc_root: PathBuf,
     pub bound_address: Option<IpAddr>,
-    /// The daemon's user.
     pub daemon_user: UserId,
-    /// The path of the drain file.
     pub drain_path: PathBuf,
     /// The user that runs the custom metric programs in `facts.d`, if there is a separate one.
     pub fact_program_user: Option<UserId>,
-    /// The owner of a private daemon.
     pub private_daemon_owner: Option<UserId>,
 }
 
-/// Builds replies to requests.
 #[derive(Debug)]
 pub(crate) struct RequestHandler {
     shared: Arc<SharedState>,
@@ -140,7 +135,6 @@ impl RequestHandler {
         }
     }
 
-    /// Saves state at shutdown.
     pub fn shutdown(&mut self) {
         if let Some(history) = &mut self.history {
             history.shutdown();
@@ -222,7 +216,6 @@ impl RequestHandler {
         self.info.private_daemon_owner.is_none_or(|owner| user == owner || user == UserId(0))
     }
 
-    /// The refusal sent to other users.
     pub fn unauthorized_reply(&self, user: UserId) -> SharedReply {
         let owner_suffix =
             self.info.private_daemon_owner.map_or_else(String::new, |UserId(uid)| format!(" of user {uid}"));
@@ -233,7 +226,6 @@ impl RequestHandler {
         encode_reply(&Reply::Refused(format!("the private daemon{owner_suffix} does not serve {user_label}"))).into()
     }
 
-    /// The reply to a malformed request.
     pub fn malformed_request_reply(error: FrameError) -> SharedReply {
         encode_reply(&Reply::Refused(error.to_string())).into()
     }
@@ -250,7 +242,6 @@ impl RequestHandler {
     }
 
     fn table(&mut self, now: Timestamp, user: UserId) -> SharedReply {
-        // Without pending jobs, all users share one cached table.
         let user = (!self.pending.is_empty()).then_some(user);
         if let Some(table) = cached_table_if_fresh(now, self.cached_tables_by_user.get(&user)) {
             return table;
@@ -309,7 +300,6 @@ impl RequestHandler {
         self.cached_tables_by_user.clear();
         match self.pending.record_placements(now, client, placed_jobs) {
             Ok(to_advertise) => {
-                // The send fails only if the process is exiting.
                 let _ = self.core_commands.send(CoreCommand::Placed(client.user, to_advertise));
                 Reply::Placed
             }
@@ -344,8 +334,8 @@ impl RequestHandler {
             return Reply::Refused("no candidates".to_owned());
         };
 
-        // The alias has its own limit of one report per second. The client can therefore still report a placement if it
-        // ends up using another host.
+        // Each process may record placements only once a second. Record this one under a second process id, the alias,
+        // so that the client can still report a different host.
         match self.record_job_placements(now, client.alias(), &[Placement { id, count: 1 }]) {
             Reply::Placed => Reply::PlacedOn(id),
             refusal => refusal,
@@ -398,7 +388,6 @@ impl RequestHandler {
             if source == FactSource::Sensor {
                 self.gpu_ids = GpuId::from_sensor_facts(&facts);
             }
-            // The send fails only if the process is exiting.
             let _ = self.core_commands.send(CoreCommand::ExternalFacts(source, facts));
         }
         Reply::Ack
@@ -535,7 +524,6 @@ fn diagnose_seed(line: &ResolvedSeedEntry, connectivity_test: &ConnectivityTest)
     SeedFinding { machine: line.host.to_string(), state }
 }
 
-/// The cached table, if it is still fresh.
 fn cached_table_if_fresh(now: Timestamp, cached: Option<&(Timestamp, SharedReply)>) -> Option<SharedReply> {
     cached.filter(|(created_at, _)| now.since(*created_at) < TABLE_CACHE_AGE_MAX).map(|(_, table)| Arc::clone(table))
 }

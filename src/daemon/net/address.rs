@@ -78,14 +78,13 @@ pub(crate) struct AddressTracker {
     unresponsive_ip_family: Option<Family>,
     /// No local address has a route to any known peer.
     is_address_lost: bool,
-    /// A candidate that awaits a second scan, because an interface gains its addresses one by one.
+    /// A candidate that awaits a second scan.
     unconfirmed_identity: Option<Identity>,
     scan_throttle: InterfaceScanThrottle,
     /// The last result of [`Self::metadata_bytes_available`], which every sample needs, and the identity that it is for.
     cached_metadata_capacity: Option<(Identity, usize)>,
 }
 
-/// Whether an address is being advertised.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum AdvertisingState {
     /// Not yet, for this reason.
@@ -204,12 +203,10 @@ impl AddressTracker {
         }
     }
 
-    /// Whether this host has lost its routes to all known peers.
     pub fn is_address_lost(&self) -> bool {
         self.is_address_lost
     }
 
-    /// The address family that was abandoned for lack of replies.
     pub fn unresponsive_ip_family(&self) -> Option<Family> {
         self.unresponsive_ip_family
     }
@@ -232,7 +229,6 @@ impl AddressTracker {
         self.scan_throttle.invalidate();
     }
 
-    /// The current seeds.
     pub fn seeds(&self) -> &ResolvedSeeds {
         &self.seeds
     }
@@ -283,7 +279,6 @@ impl AddressTracker {
         self.allowed_networks.follows_interfaces()
     }
 
-    /// Applies a reloaded valid_ips.
     pub fn set_allowed_networks(&mut self, allowed_networks: NetworkList) {
         self.allowed_networks = allowed_networks;
         self.scan_throttle.invalidate();
@@ -300,7 +295,10 @@ impl AddressTracker {
         if is_address_stable { normal_interval } else { FAST_SCAN_INTERVAL.min(normal_interval) }
     }
 
-    /// Rescans the addresses if they may have changed. Returns the new identity when a change is confirmed.
+    /// Rescans the addresses if they may have changed, and returns the new identity once it is adopted.
+    ///
+    /// A new address normally needs two scans in a row that find it, because an interface gains its addresses one by
+    /// one. The first scan only stores it in `unconfirmed_identity`.
     pub fn rescan_addresses(&mut self, now: Timestamp, uptime: Duration, activity: &PeerActivity) -> Option<Identity> {
         if matches!(
             (&self.preference, &self.state),
@@ -325,10 +323,9 @@ impl AddressTracker {
         let identity = self.identity_with_addresses(chosen_addresses).ok()?;
 
         let is_identity_unchanged = identity == self.identity;
-        // A changed address normally needs a second scan that agrees. It is adopted at once in three cases: only name
-        // resolution was missing, the address family was just switched, or this host must stay on loopback.
+        // One scan is enough if only name resolution was missing, if the address family was just switched, or if this
+        // host must stay on loopback.
         let is_change_confirmed = match self.state {
-            // The network was already up; only name resolution was missing.
             AdvertisingState::WaitingForAddress(AdvertiseError::Unresolved) => true,
             AdvertisingState::WaitingForAddress(_) => false,
             AdvertisingState::AdvertisedSince(_) => {
@@ -340,7 +337,6 @@ impl AddressTracker {
             self.unconfirmed_identity = None;
             return None;
         }
-        // Unless the previous scan found the same new address, only remember it.
         if !is_identity_unchanged
             && !is_change_confirmed
             && self.unconfirmed_identity.as_ref().map(|unconfirmed_identity| unconfirmed_identity.endpoint)
@@ -418,7 +414,6 @@ impl AddressTracker {
         addresses::choose_advertised_addresses(&self.preference, &requirements, self.identity.endpoint.port)
     }
 
-    /// This host's identity with the given addresses.
     fn identity_with_addresses(
         &self,
         AdvertisedAddresses { address, secondary: more_addresses }: AdvertisedAddresses,

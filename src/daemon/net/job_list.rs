@@ -27,8 +27,7 @@ use crate::scheduler::reservation::local_queue::WaitingJob;
 #[derive(Debug)]
 pub(crate) struct JobListingRequest {
     pub viewer: Viewer,
-    /// Set if the viewer needs a user name. If `viewer` has none because the lookup failed, the cached name of this
-    /// user is used.
+    /// Set if the viewer needs a user name. The core loop uses it to fill in a missing name before it calls `start`.
     pub user: Option<UserId>,
     /// Whether root asks. Other hosts are not told.
     pub is_root: bool,
@@ -103,16 +102,16 @@ impl JobListService {
         let mut collected_jobs = CollectedJobs { local: None, peers: Vec::new(), older_hosts: Vec::new() };
         let mut queried_hosts = Vec::new();
 
-        // A host that advertises no scheduling policy is too old to list jobs. A query for the viewer's own GPUs skips
-        // the hosts whose reports already name all GPU users.
         for row in membership.node().host_table_rows(now, &[]) {
             let host = host_view_from_row(&row, now);
             if host.id == membership.node().id() {
                 collected_jobs.local =
                     Some((host.name, snapshot_local_jobs(now, membership, &viewer, is_root, number, users).0));
             } else if viewer.scope == JobScope::OwnGpus && !Gpus::has_unidentified_user(&host) {
+                // The peer's report already names all users of its GPUs.
                 continue;
             } else if SchedulingPolicy::from_host(&host).is_none() {
+                // Only a version that is too old to list jobs advertises no policy.
                 if host.state.is_available() {
                     collected_jobs.older_hosts.push(host.name);
                 }

@@ -19,7 +19,7 @@ use crate::os::net::addresses;
 use crate::os::net::sockets::ListenAddress;
 
 /// Bounds of the retry interval while a name does not resolve or this host has no peers. The interval grows by a
-/// quarter each time, so a late DNS update is noticed within a quarter of its own delay, plus a second.
+/// quarter each time, so a name that appears after 40 s is noticed within about 11 s.
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 
@@ -35,7 +35,6 @@ const CONCURRENT_LOOKUPS_MAX: usize = 4;
 /// Results are delivered in batches at this interval.
 const RESULT_BATCH_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A request to the resolver thread.
 #[derive(Clone, Debug)]
 pub(crate) enum ResolverRequest {
     /// Use these seed hosts from now on.
@@ -98,8 +97,10 @@ impl LocalEndpoint {
     }
 }
 
-/// Resolves seed lists until the request channel closes, and sends the core all addresses except this host's.
-/// `on_seeds_resolved` receives the result for each line. If `is_discovery_enabled` is set, an empty list triggers DNS discovery.
+/// Looks up the seeds, sends their addresses to the core, waits, and repeats until the request channel closes. This
+/// host's own addresses are not sent. `on_seeds_resolved` receives the result for each line.
+///
+/// If there are no seeds and no peer is heard, `is_discovery_enabled` allows a search for peers in DNS.
 pub(crate) fn resolver_loop(
     requests: &Receiver<ResolverRequest>,
     commands: &WakingSender<CoreCommand>,

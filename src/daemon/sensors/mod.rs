@@ -28,10 +28,8 @@ use crate::model::Timestamp;
 use crate::os::clock;
 use crate::sensors::{LocalMachine, Metric, MetricProbe, OpenFileLimit, ReadContext, Readings, SshdReading, Symptoms};
 
-/// Poll interval while waiting for the first sample.
 const FIRST_SAMPLE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Time allowed for a replacement thread to read the remaining metrics.
 const REPLACEMENT_SAMPLER_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The most files that stay open between samples.
@@ -49,7 +47,6 @@ pub(super) struct Sensors {
     initial_sample: Option<HostFacts>,
     /// All periods count from this time, so that metrics fall due together.
     started_at: Timestamp,
-    /// When the previous sample was requested.
     previous_request_time: Timestamp,
 }
 
@@ -60,7 +57,6 @@ struct PendingSample {
     has_replacement_thread: bool,
 }
 
-/// What the threads share.
 #[derive(Debug)]
 struct SharedSamplerContext {
     machine: LocalMachine,
@@ -79,7 +75,6 @@ struct SamplingState {
     slots: Vec<MetricSlot>,
     metric_readings: Readings,
     sampler_thread_count: usize,
-    /// Whether the core is waiting for a sample.
     is_core_awaiting_sample: bool,
 }
 
@@ -120,14 +115,12 @@ impl SamplingState {
         }
     }
 
-    /// Requests only the metrics that were read under an earlier mount table.
     fn request_metrics_with_outdated_mounts(&mut self) {
         self.request_due_metrics(|_| false);
     }
 
-    /// Requests a new read of the mount table. The table must be current before any path is opened, because a FUSE file
-    /// system may have been mounted on that path. It is read before the other requested metrics, because `Metric::all`
-    /// lists it first and a sampler always takes the first requested slot.
+    /// Requests a new read of the mount table, which a sampler does first because `Metric::all` lists it first. The
+    /// table must be current before any path is opened, because a FUSE file system may have been mounted there.
     fn request_mount_table_read(&mut self) {
         self.request_due_metrics(|probe| *probe.metric() == Metric::Mounts);
     }
@@ -152,7 +145,6 @@ impl SamplingState {
         true
     }
 
-    /// Whether every read has either finished or stalled.
     fn all_reads_done_or_stalled(&self, now: Timestamp) -> bool {
         self.slots.iter().all(|slot| match slot.state {
             MetricReadState::Idle => true,
@@ -230,7 +222,6 @@ impl Sensors {
             period => previous_elapsed / period != elapsed / period,
         });
 
-        // If this thread could do all the reads itself, the sample is ready at once. Otherwise wake the sampler.
         if state.read_nonblocking_probes(&self.shared, now) && state.all_reads_done_or_stalled(now) {
             self.pending_sample = Some(PendingSample { deadline: now, has_replacement_thread: false });
             return;
@@ -249,7 +240,6 @@ impl Sensors {
         self.shared.lock_state().metric_readings.sshd().cloned()
     }
 
-    /// The latest number of busy CPUs.
     pub fn busy_cpu_hundredths(&self) -> Option<u32> {
         self.shared.lock_state().metric_readings.busy_cpu_hundredths()
     }
@@ -264,7 +254,10 @@ impl Sensors {
         self.pending_sample.map(|pending| pending.deadline.since(now))
     }
 
-    /// Returns the requested sample once it is complete. Stalled metrics are unknown.
+    /// Returns the requested sample once it is complete or overdue. Stalled metrics are unknown.
+    ///
+    /// For example, the first read hangs. After 1 s, a replacement thread starts on the other metrics. The sample is
+    /// returned when that thread has finished, or after another 250 ms.
     pub fn take_sample(&mut self, now: Timestamp) -> Option<HostFacts> {
         let PendingSample { deadline, has_replacement_thread } = self.pending_sample?;
         let mut state = self.shared.lock_state();
@@ -272,8 +265,7 @@ impl Sensors {
             return None;
         }
 
-        // The deadline has passed with metrics unread, so the sampler is probably stuck. Start a replacement thread and
-        // extend the deadline, once per sample.
+        // The first deadline has passed with metrics unread, so the sampler is probably stuck.
         if !state.all_reads_done_or_stalled(now) && !has_replacement_thread {
             self.pending_sample =
                 Some(PendingSample { deadline: now.after(REPLACEMENT_SAMPLER_TIMEOUT), has_replacement_thread: true });

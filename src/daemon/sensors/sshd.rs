@@ -11,7 +11,7 @@ use crate::model::Timestamp;
 use crate::os::fs::atomic_file;
 use crate::sensors::SshdReading;
 
-/// Three consecutive readings, five seconds apart, must lack sshd. A restart is much quicker.
+/// How long sshd must be missing. With readings at 0, 5 and 10 s, the third fails the check. A restart is much quicker.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(8);
 
 /// At boot, sshd may start later than the daemon. Readings count only after this long.

@@ -1,10 +1,10 @@
 //! Keeps the history of all hosts in memory, and reads and writes its files. The client thread owns the store.
 //!
-//! The core thread sends a sample of the host table for each 5 s *step*. With each sample, the store also
-//! handles *backfill*: the messages with which daemons fetch the history that they missed from their peers.
+//! The core thread sends a sample of the host table for each 5 s *step*. With each sample, the store also handles
+//! *backfill*: the messages with which daemons fetch the history that they missed from their peers.
 //!
-//! The `Recorder` decides what to write. There are three files: current, previous, and one set aside because its date
-//! did not fit the clock.
+//! The `Recorder` decides what to write to the *current* file. In case the clock is wrong, the file that the daemon
+//! started from is kept as *previous*. A file whose date does not fit the clock is *set aside*.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -139,7 +139,6 @@ impl HistoryStore {
         &self.recorder.history
     }
 
-    /// Saves the history at shutdown.
     pub fn shutdown(&mut self) {
         self.record_pending_sample(clock::now());
 
@@ -259,10 +258,10 @@ fn restore(recorder: &mut Recorder, path: &Path) -> io::Result<()> {
     files.push((FileRole::Current, file));
     recorder.open(files).map_err(io::Error::other)?;
 
-    // A negative age means that the file is dated in the future. One second of that is tolerated.
     if recorder.has_set_file_aside() {
         warn!("the date of {} does not fit the clock; it is kept until the clock is corrected", path.display());
     } else if let Some(age @ ..-1) = recorder.file_age_seconds {
+        // The file is dated at least two seconds in the future.
         warn!(
             "the clock is {} s behind {}; until it is corrected, that history counts as just saved",
             -age,
