@@ -126,9 +126,8 @@ impl DnsClient {
         self.rng.next_u64() as u16
     }
 
-    /// Sends `request` to the server's addresses in turn, and doubles the timeout after each pass. It gives up at the
-    /// deadline, or earlier if every address keeps failing with a socket error. A large request or a truncated response
-    /// goes over TCP.
+    /// Sends `request` to the server's addresses in turn until the deadline. Two silent addresses get 0.5 s each, then
+    /// 1 s each, and so on. A large request or a truncated response goes over TCP.
     fn send(&mut self, request: &DnsRequest) -> Result<Message<Vec<u8>>, DnsError> {
         if request.bytes.len() > DATAGRAM_BYTES_MAX {
             let server = self.server();
@@ -141,6 +140,7 @@ impl DnsClient {
 
         let mut retry_timeout = INITIAL_RETRY_TIMEOUT;
         let mut consecutive_socket_errors = 0;
+        // The last invalid reply, which explains a failure better than a timeout does.
         let mut unverified_response = None;
         // Keep the sockets, so that a response still counts after the request has been retransmitted.
         let mut sockets: Vec<Option<UdpSocket>> = self.addresses.iter().map(|_| None).collect();
@@ -228,8 +228,8 @@ impl DnsClient {
     }
 }
 
-/// Sends the request to `server` and waits until `deadline`. Unrelated responses are ignored, so that a forger cannot end
-/// the wait by guessing.
+/// Sends the request to `server`, and waits until `deadline`. An invalid reply or an unsigned error may be forged, so
+/// it is returned only if nothing better arrives.
 fn send_udp(
     socket: &mut Option<UdpSocket>,
     request: &DnsRequest,
@@ -249,7 +249,6 @@ fn send_udp(
     socket.send(&request.bytes)?;
 
     let mut buffer = vec![0; RESPONSE_SIZE_MAX];
-    // The error to report if no better response arrives.
     let mut fallback_reply = None;
     loop {
         let remaining = deadline.saturating_duration_since(Instant::now());
@@ -261,8 +260,7 @@ fn send_udp(
         };
         match (received, fallback_reply) {
             (Ok(len), previous) => {
-                // An unsigned error or an invalid reply is only remembered, and the wait goes on. The unsigned error
-                // takes precedence, and shortens the wait.
+                // An unsigned error outranks an invalid reply, and shortens the wait.
                 match (request.classify_response(&buffer[..len], server, unix_seconds()), previous) {
                     (DnsReply::Unsigned(error), _) => {
                         deadline = deadline.min(Instant::now() + SIGNED_RESPONSE_WAIT);
@@ -282,11 +280,8 @@ fn send_udp(
     }
 }
 
-/// Why the TCP exchange failed.
 enum TcpFailure {
-    /// An error from the server.
     Server(DnsError),
-    /// An I/O error.
     Io(String),
 }
 

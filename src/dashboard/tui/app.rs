@@ -1,4 +1,4 @@
-//! The event loop. A separate thread polls the daemon, so that a slow reply does not delay the keys.
+//! The event loop of `peermon top`. A separate thread polls the daemon, so that a slow reply does not delay the keys.
 
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
@@ -38,7 +38,6 @@ const REDRAW_INTERVAL: Duration = Duration::from_millis(250);
 /// While the charts of a newly selected host are missing, their arrival is checked this often per redraw interval.
 const CHECKS_WHILE_LOADING: u32 = 16;
 
-/// The result of one poll.
 struct Update {
     table: HostTable,
     trends: LoadTrendByHost,
@@ -68,7 +67,6 @@ impl Needs {
     }
 }
 
-/// Runs until the user quits.
 pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interval: Duration) -> io::Result<()> {
     let mut needs = Needs::of(&screen);
     let (updates, refresh_sender) = start_polling(query.clone(), needs.clone(), interval.max(REDRAW_INTERVAL))?;
@@ -131,7 +129,8 @@ fn next_event(updates: &Receiver<PollResult>, is_loading: bool) -> io::Result<Op
     Ok(None)
 }
 
-/// Returns the updates, and a channel that requests one immediately. Other hosts are asked only if the view needs it.
+/// Starts the thread that fetches the host table, and whatever else the screen `needs`. Returns the updates, and a
+/// channel that changes the needs and requests an update at once.
 fn start_polling(
     query: HostQuery,
     mut needs: Needs,
@@ -148,6 +147,7 @@ fn start_polling(
         let mut reply = query.fetch_host_table()?;
         let mut table = reply.table;
         let is_focused = |host: &HostView| Some(&host.name) == needs.focused_host.as_ref();
+        // `notes` is extra text for the *focused* host, whose details or pane are on screen.
         let mut notes = String::new();
         if let Some(host) = table.hosts.iter_mut().find(|host| host.id == table.own && is_focused(host)) {
             match local_consumers.replace_published(host, &mut reply.client) {

@@ -29,7 +29,6 @@ const PARTIAL_COLUMN_WIDTH_MAX: usize = 10;
 /// Aligns a reason with the name of its job.
 const REASON_INDENT: &str = "          ";
 
-/// The job list and its text.
 #[derive(Debug, Default)]
 pub(crate) struct JobsView {
     /// `None` before the first reply. The error is a message.
@@ -89,7 +88,6 @@ impl JobsView {
         Some(format!("lines {}-{} of {line_count}", self.first_row + 1, self.first_row + self.page_height))
     }
 
-    /// The whole view as text.
     pub fn render_as_text(&mut self, listing: &Listing) -> String {
         self.render(listing, usize::MAX);
         let title = self.notices.lines().fold(self.title.clone(), |text, notice| text + "\n" + notice);
@@ -97,6 +95,8 @@ impl JobsView {
         parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n\n") + "\n"
     }
 
+    /// Draws the title, notices, totals and the jobs' heading, and then one page of jobs in the height that remains.
+    /// Only the jobs scroll, and their heading follows them sideways.
     pub(super) fn draw(&mut self, listing: &Listing, area: Rect, theme: Theme, buffer: &mut Buffer) {
         self.render(listing, area.width.into());
         let width = usize::from(area.width);

@@ -1,7 +1,8 @@
 //! Filters, sorts and groups the rows of `peermon top`, and tracks the selection.
 //!
-//! Rows move at each refresh, so the cursor follows a host instead of a position. It prefers the row that the user
-//! chose. If that is not listed, it stays with the row that it is on, or else goes to the first.
+//! Rows move at each refresh, so the cursor follows a host instead of a position. For example, the user moves to lab3,
+//! which makes it the *chosen* row. If a refresh hides lab3, the cursor goes to the first row and follows that host. It
+//! returns when lab3 is listed again.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -97,15 +98,12 @@ pub(crate) struct Listing {
     /// For each host, whether the typed filter matches the host itself. The GPU view then lists all its GPUs, and
     /// otherwise only those whose state or user matches.
     host_match_flags: Vec<bool>,
-    /// The indices of all hosts in name order.
     host_indices_by_name: Vec<usize>,
-    /// The indices of the hosts that match the filters.
     pub matching_host_indices: Vec<usize>,
     pub rows: Vec<Row>,
     pub gpu_heading: String,
     /// The width for which the GPU table is laid out.
     gpu_table_width: usize,
-    /// The selected row.
     pub cursor: usize,
     /// The row that the user chose. The cursor is on it whenever it is listed.
     chosen: Option<Anchor>,
@@ -211,7 +209,6 @@ impl Listing {
         CommonDomain::of(&self.table.hosts)
     }
 
-    /// The label keys of all hosts.
     pub fn labels(&self) -> BTreeSet<&str> {
         self.table.hosts.iter().flat_map(|host| &host.labels).map(|label| label.key()).collect()
     }
@@ -253,7 +250,8 @@ impl Listing {
         }
     }
 
-    /// Moves the cursor to the top if it is beyond the first `height` rows and no chosen row is listed.
+    /// Keeps the table from scrolling to follow a host that the user has not chosen. If such a host takes the cursor
+    /// beyond the first `height` rows, the cursor returns to the top.
     pub fn keep_head_visible(&mut self, height: usize) {
         if self.cursor >= height && self.find_row(self.chosen.as_ref()).is_none() {
             self.move_cursor(0);
@@ -288,7 +286,6 @@ impl Listing {
         tagged_hosts.map(|host| host.name.to_string()).collect()
     }
 
-    /// The current age of a host's metrics in seconds.
     pub fn age_seconds(&self, now: Timestamp, host: &HostView) -> u64 {
         (Duration::from_millis(host.age_hundredths.saturating_mul(10)) + now.since(self.fetched_at)).as_secs()
     }
@@ -350,8 +347,8 @@ impl Listing {
                 && gpus::rows(host).iter().any(|gpu| matches_gpu_state_or_user(gpu, &text))
         };
 
-        // In the GPU view, a state or a user selects single GPUs. Otherwise `free` would mean the hosts that have free disk
-        // space, and a user would select all GPUs of the hosts that they are logged in to.
+        // In the GPU view, a GPU state or a user name selects single GPUs, so hosts are matched by plain text only. The
+        // full search would read `free` as free disk space, and list all GPUs of a host where the user is logged in.
         let selects_single_gpus =
             self.view == View::Gpus && hosts.iter().any(|host| has_matching_gpu(host) || search::has_user(host, &text));
         let host_match_flags = if selects_single_gpus {

@@ -1,4 +1,4 @@
-//! Turns keys and clicks into [`EventLoopAction`]s, and divides the window among its parts.
+//! Handles the keys and clicks of `peermon top`, and divides the window among its parts.
 
 use std::path::Path;
 
@@ -48,7 +48,6 @@ pub const KEY_HELP: &[(&str, &str)] = &[
 const LEGEND: &str = "\nBars show what is in use. DISK is the fullest local file system.\n\
     @ under USERS means that the console is in use.";
 
-/// A request to the event loop.
 #[derive(Debug)]
 pub(super) enum EventLoopAction {
     None,
@@ -79,7 +78,6 @@ enum InputMode {
     Pager(Pager, Option<HostName>),
 }
 
-/// The state of the interface.
 #[derive(Debug)]
 pub(crate) struct Screen {
     pub listing: Listing,
@@ -200,7 +198,7 @@ impl Screen {
         let selected_host = self.listing.selected_host().map(|host| host.name.clone());
         let targets = self.listing.tagged_or_selected_host_names();
 
-        // These keys pin the selection to this row's host.
+        // Once the user acts on a host, the cursor stays with it wherever a refresh moves its row.
         if matches!(key, KeyCode::Enter | KeyCode::Char('s' | 'w' | 'd' | 'u')) && self.listing.view != View::Jobs {
             self.listing.select(self.listing.cursor);
         }
@@ -281,7 +279,6 @@ impl Screen {
         }
     }
 
-    /// Sorts by the previous or next sortable column.
     fn sort_by_adjacent_column(&mut self, step: isize) {
         let columns = table::columns(&self.listing, self.area.width.into());
         let keys: Vec<SortKey> = columns.iter().filter_map(|(column, _)| column.sort_key()).collect();
@@ -292,7 +289,6 @@ impl Screen {
         }
     }
 
-    /// Scrolls, sorts by a heading or selects a row.
     pub fn handle_mouse(&mut self, mouse: MouseEvent) {
         match mouse.kind {
             MouseEventKind::ScrollUp => self.scroll(KeyCode::Up),
@@ -372,7 +368,8 @@ impl Screen {
         (panels, lists_all_consumers)
     }
 
-    /// The table gets the rows that it needs, and the selected host gets the rest.
+    /// Draws the header, the table, a pane for the selected host if there is room, and the footer. Of 30 lines below
+    /// the header, ten hosts take 13 with their heading and frame. A footer of one line leaves 16 for the pane.
     fn draw_overview(&mut self, now: Timestamp, window: Rect, buffer: &mut Buffer) {
         let header_height = self.listing.header().draw(window, self.theme, buffer);
         let height = usize::from(window.height - header_height);
@@ -504,7 +501,6 @@ fn highlight_keys(text: &str) -> Line<'_> {
     pairs.flat_map(|(key, action)| [Span::styled(key, BOLD), Span::raw(format!(" {action}  "))]).collect()
 }
 
-/// Applies `key` to a line of input.
 fn apply_key_to_input(mut text: String, key: KeyCode) -> String {
     match key {
         KeyCode::Backspace => {

@@ -91,7 +91,6 @@ const LABELS_WIDTH_MAX: usize = 40;
 /// A note is cut off to fit, as long as the name of a problem remains.
 const NOTE_WIDTH_MIN: usize = 6;
 
-/// The limits of the name column's width.
 const NAME_WIDTH_MAX: usize = 24;
 const NAME_WIDTH_MIN: usize = 8;
 
@@ -133,6 +132,9 @@ impl ColumnContents {
 }
 
 /// The columns that fit `width`, with their positions. Empty columns are omitted.
+///
+/// For example, in 50 characters, a short name, the state, load and age leave 7. Memory needs 11 with its gap and is
+/// skipped, but the users need 6 and fit.
 pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, Range<usize>)> {
     let contents = listing.column_contents();
     let ColumnContents { longest_name_len, labels_width, has_problems, has_drains, .. } = *contents;
@@ -176,8 +178,8 @@ pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, Range<usi
     spread_columns(&shown_columns, if width >= WIDE_LAYOUT_WIDTH_MIN { remaining } else { 0 })
 }
 
-/// Places the columns, and shares `spare_width` among the gaps, up to `COLUMN_GAP_MAX` each. The remainder goes to the
-/// narrow columns on the right: with ten columns and three spare characters, the last three gaps grow by one.
+/// Places the columns with gaps of one character, and widens the gaps with `spare_width`, starting from the right. With
+/// ten columns and three spare characters, the last three gaps grow by one.
 fn spread_columns(columns: &[(Column, usize)], spare_width: usize) -> Vec<(Column, Range<usize>)> {
     let mut start = TAG_MARKER_WIDTH;
     let mut placed = Vec::new();
@@ -191,7 +193,6 @@ fn spread_columns(columns: &[(Column, usize)], spare_width: usize) -> Vec<(Colum
     placed
 }
 
-/// The column at position `x`.
 pub(crate) fn column_at(columns: &[(Column, Range<usize>)], x: usize) -> Option<Column> {
     columns.iter().find(|(_, place)| x <= place.end).map(|(column, _)| *column)
 }
@@ -268,7 +269,6 @@ pub(super) fn draw(listing: &Listing, now: Timestamp, first_row: usize, area: Re
     }
 }
 
-/// Numbers are aligned to the right.
 fn draw_cells(
     columns: &[(Column, Range<usize>)],
     row: Rect,
