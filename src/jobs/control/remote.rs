@@ -1,6 +1,7 @@
-//! Asks another host over ssh to check or cancel jobs, or to print a log.
+//! Lets `jobs`, `cancel`, `logs` and similar commands check or cancel jobs on another host, or read a log there.
 //!
-//! The request is sent after `READY_BANNER`, and the reply follows `REPLY_BANNER`. Other output is skipped.
+//! Each request is one ssh login. The login shell may print anything, so the host announces with a fixed line (a
+//! *banner*) that it is ready for the request, and with another that its reply follows.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;
@@ -74,7 +75,6 @@ impl RemoteError {
     }
 }
 
-/// A way to log in to one host.
 #[derive(Clone, Debug)]
 pub(crate) struct RemoteHost {
     ssh: SshCommand,
@@ -181,8 +181,8 @@ impl RemoteHost {
             deadline::forbid_prompts(&mut command);
         }
 
-        // The permit limits concurrent logins. The reading thread returns it once the login is complete, and this
-        // thread does so after a failure or timeout.
+        // The permit limits concurrent logins. The closure returns it once the login is complete, and this thread does
+        // so after a failure or timeout.
         let permit = Arc::new(AtomicCell::new(Some(LoginPermit::acquire())));
         let shared_permit = Arc::clone(&permit);
         let result = deadline::run(command, timeout, move |stdin, stdout| {
@@ -205,8 +205,7 @@ impl RemoteHost {
             SshRunError::Aborted(_) => RemoteError::OutputClosed,
         })?;
 
-        // `reply` is `None` if a banner never arrived. The login is then blamed only if ssh itself failed or was
-        // killed.
+        // `reply` is `None` if a banner never arrived, and otherwise the result of `read_reply`.
         match (reply, status.code()) {
             (Some(Ok(reply)), Some(0)) => Ok(reply),
             (Some(Err(error)), _) if error.raw_os_error().is_some() => {
@@ -235,7 +234,6 @@ fn write_request(mut stdin: ChildStdin, line: &str, reply_end: &Receiver<()>) ->
     Ok(())
 }
 
-/// Returns `None` if the stream ends without the banner.
 fn skip_past(banner: &str, mut stream: BufReader<ChildStdout>) -> Option<BufReader<ChildStdout>> {
     let has_banner = (&mut stream).split(b'\n').map_while(Result::ok).any(|line| line == banner.as_bytes());
     has_banner.then_some(stream)

@@ -1,4 +1,7 @@
-//! Stops the jobs that only the daemon's list identifies: foreground jobs, GPU logins and what a job has left behind.
+//! Cancels this host's jobs by signalling the processes that the daemon lists for them.
+//!
+//! `peermon cancel` needs this when no job record names a running process: for foreground jobs, GPU logins and the
+//! processes that a job has left behind. Root also cancels other users' jobs in this way.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,8 +63,8 @@ pub(super) fn stop_jobs_listed_by_daemon(
 /// Polls the daemon's list and signals each listed process once, until the jobs have left the list or `deadline`
 /// passes.
 ///
-/// A process id can be reused between a listing and the signal. So the process is first identified by its start time,
-/// and signalled only if the next listing names the id again.
+/// A process is signalled only when a second listing names it, because its pid may have been reused since the first.
+/// The start time, read between the two listings, identifies the process.
 fn signal_until_jobs_end(
     daemon: Option<&DaemonLocator>,
     outcomes: &mut BTreeMap<JobId, Outcome>,
@@ -159,7 +162,7 @@ fn signal_job(process: &HostProcess, job: &JobSummary) -> Result<bool, &'static 
     let arguments: Vec<&[u8]> = command_line.split(|byte| *byte == 0).collect();
     let (signal, will_exit) = match (job.state, &arguments[..]) {
         (JobState::Waiting, [_, b"hold", b"launch", ..]) => (CANCEL_SIGNAL, true),
-        // This is the runner, which serves all of the user's detached jobs. The signal makes it read root's requests.
+        // This process queues all of the user's detached jobs. The signal makes it read root's requests.
         (JobState::Waiting, [_, b"hold", ..]) if !job.is_own => (CANCEL_SIGNAL, false),
         (JobState::Waiting, [_, b"hold", ..]) => {
             return Err("its record was not found; cancel it on the submitting host");

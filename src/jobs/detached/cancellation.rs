@@ -1,8 +1,8 @@
-//! Cancels any number of waiting jobs with a fixed number of disk syncs.
+//! Lets `peermon cancel` cancel thousands of waiting jobs quickly, with a fixed number of disk syncs.
 //!
-//! `announce` first writes all ids to one durable file below `queue/.cancelled`. No job in that file starts, so
-//! `cancel` can stop the running jobs before `apply` writes each waiting job's record. If `cancel` dies in between, the
-//! queue's runner writes the records.
+//! The command first *announces* the cancellation: it writes all ids to one file. No job in that file starts, so the
+//! command can stop the running jobs next, and write each waiting job's record last. If the command dies in between,
+//! the queue's background process (the *runner*) writes the records.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -15,7 +15,6 @@ use crate::model::job::{JobId, JobState};
 use crate::os::entropy;
 use crate::os::fs::{atomic_file, nfs};
 
-/// The cancellation of some waiting jobs.
 pub(crate) struct Cancellation<'a> {
     store: &'a JobStore,
     /// Each job with its submitting host.
@@ -49,8 +48,10 @@ impl<'a> Cancellation<'a> {
         self.jobs.iter().any(|(job, _)| *job == id)
     }
 
-    /// Lets the hosts that these jobs were avoiding be tried again soon: a cancellation suggests that the failures
-    /// there were the user's mistake. Call it before the jobs leave their queues.
+    /// Lets later jobs soon try the hosts that these jobs were avoiding. A host is avoided when the user's jobs keep
+    /// failing there, but a cancellation suggests that the mistake was the user's.
+    ///
+    /// Call this before the jobs leave their queues, which store the avoided hosts.
     pub fn end_pauses(&self) {
         let mut names = BTreeSet::new();
         for queue in self.queues() {
@@ -66,7 +67,8 @@ impl<'a> Cancellation<'a> {
         origins.into_iter().map(|origin| Queue::of_host(self.store, origin)).collect()
     }
 
-    /// Keeps the jobs from starting. Returns false if the disk is full, or if [`Self::apply`] is just as quick.
+    /// Keeps the jobs from starting. Returns false if the file cannot be written. A single job is not announced either,
+    /// because writing its record is just as quick.
     pub fn announce(&mut self) -> bool {
         let path = directory(self.store).join(format!("{:016x}.json", entropy::random_u64()));
         let write = || {
@@ -105,8 +107,7 @@ impl<'a> Cancellation<'a> {
     }
 }
 
-/// Writes the end record of one job, the `original`, and links the other jobs to that file, which saves a sync for
-/// each.
+/// Writes one job's end record (the `original`), and links the other jobs to that file to save syncs.
 struct EndWriter<'a> {
     store: &'a JobStore,
     end: EndRecord,
@@ -131,8 +132,7 @@ impl EndWriter<'_> {
         if matches!(result, Ok(true)) {
             self.original = Some(id);
         }
-        // If the record cannot be written, as on a full disk, cancel the job by linking or renaming a file that it
-        // already has. Both ways return false if the job has meanwhile started or ended.
+        // On a full disk, `cancel_in_place` still works, because it only links or renames an existing file.
         Ok(if result.or_else(|_| store.cancel_in_place(id))? { Some(self.end.clone()) } else { recorded_end() })
     }
 }

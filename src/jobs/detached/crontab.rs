@@ -1,4 +1,5 @@
-//! The user's crontab on this host, whose `@reboot` line resumes the queue.
+//! Reads and extends the user's crontab. A reboot ends the process that starts waiting jobs, and an `@reboot` line that
+//! runs `peermon jobs` starts it again.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -12,7 +13,7 @@ use crate::os::process::tool;
 /// A queue of this length is probably left unattended.
 const HINT_JOBS_MIN: usize = 20;
 
-/// Marks a queue that has reached `HINT_JOBS_MIN` jobs.
+/// Created when the queue is first long, so that the hint appears at most once.
 const HINT_FILE: &str = "reboot-hint";
 
 pub(crate) struct Crontab(Vec<u8>);
@@ -46,7 +47,7 @@ impl Crontab {
     }
 }
 
-/// Suggests the line when this host's queue is long for the first time.
+/// Suggests the `@reboot` line when this host's queue is long for the first time.
 pub(super) fn suggest_for_long_queue(queue: &Queue, job_count: usize, console: &Console) {
     if job_count < HINT_JOBS_MIN || File::create_new(queue.path().join(HINT_FILE)).is_err() {
         return;

@@ -16,14 +16,13 @@ use crate::jobs::records::HostProcess;
 use crate::os::clock;
 use crate::os::kerberos::KerberosTicket;
 
-/// Gives this process's ticket to the runner, if both exist. Unless this process `adds_jobs`, it only updates an existing copy.
+/// Gives this process's ticket to the runner, if both exist. Without `adds_jobs`, it only updates an existing copy.
 pub(super) fn pass_ticket_to_runner(queue: &Queue, adds_jobs: bool, console: &Console) {
     let pass = || -> io::Result<()> {
         let Some(ticket) = KerberosTicket::try_current()?.filter(KerberosTicket::is_valid) else { return Ok(()) };
         let Some(runner) = queue.runner().filter(|runner| runner.is_running() == Some(true)) else { return Ok(()) };
         let old = TicketCopy::new(&runner, &ticket.principal).ticket();
-        // `keep_ticket` makes or updates the copy, and returns false if the settings forbid copies. Tell the user only
-        // if the old copy had expired.
+        // `keep_ticket` returns false if the settings forbid copies.
         if (adds_jobs || old.is_some())
             && kerberos::keep_ticket(&ticket, &runner)?
             && old.is_some_and(|old| !old.is_valid())
@@ -88,8 +87,8 @@ pub(super) fn cache_for_launch(submission: &Submission, history: &LoginHistory) 
     })
 }
 
-/// Warns unless the same `topic` was reported recently, so that a loop of submissions gets one warning. The login
-/// history remembers the topic for up to ten minutes, as if it were a passed check.
+/// Warns about each `topic` once in ten minutes, so that a loop of submissions gets one warning. The topic is stored as
+/// a passed login check, only because those expire after that time (or at a refused login).
 fn warn_once(queue: &Queue, console: &Console, topic: &str, warning: &str) {
     let history = LoginHistory::for_queue(queue);
     if !history.has_check_passed_recently(&topic) {

@@ -1,11 +1,12 @@
-//! The launch process of a detached job. It finds a host like a foreground `run`, but records the start before it
-//! permits it, so that no job starts twice.
+//! The *launch* process, which finds a host for one detached job and starts the job there. It works like a foreground
+//! `run`, but records the start before it permits it, so that no job starts twice.
 //!
-//! Its parent is the queue's runner, or the submitting command if the launch is *attended*, as when ssh needs a
-//! password.
+//! Its parent is normally the *runner*, the background process that serves the user's queue. If no host can start the
+//! job, the launch reports why to the runner. An *attended* launch bypasses the queue: its parent is the submitting
+//! command, so that ssh can ask for a password.
 //!
-//! It ends once the host's supervisor has taken the job over. For several hosts it stays as the coordinator, which
-//! writes the log and records the end. If no host can start the job, it prints a [`LaunchReport`] for the runner.
+//! The launch ends once the job has started. For a job on several hosts it stays as the *coordinator*, which writes the
+//! log and records the end.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -60,7 +61,7 @@ pub(crate) struct DetachedLaunch {
     store: JobStore,
     queue: Queue,
     state: Mutex<State>,
-    /// The causes already in the job's history (its story), so that a failure that repeats all night appears once.
+    /// The causes already in the job's history, so that a failure that repeats all night appears once.
     reported_causes: Mutex<BTreeSet<String>>,
 }
 
@@ -86,7 +87,7 @@ impl DetachedLaunch {
         let submission = Submission::decode(&mut parent)?;
         nix::unistd::dup2_stdin(File::open("/dev/null")?)?;
 
-        // Only a relative path to ssh or its configuration needs the directory, and ssh reports that.
+        // A failure is ignored. Only a relative path to ssh or its configuration needs the directory.
         let _ = submission.current_directory.as_ref().map(env::set_current_dir);
         umask(Mode::from_bits_truncate(submission.process.umask));
         // Only a coordinator leaves the terminal's session. Any other launch may need the terminal for a password.
@@ -133,8 +134,7 @@ impl DetachedLaunch {
         if self.submission.is_attended { StartMode::Foreground } else { StartMode::Queued }
     }
 
-    /// Finds out whether the job could start now, without starting it, and reports that to the runner. A launch that
-    /// does only this is a *check* (`is_check`).
+    /// Tells the runner whether the job could start now, without starting it. Such a launch is a *check*.
     pub fn check(&self, search: HostSearch<'_>) -> Result<JobStatus, GiveUp> {
         self.queue.check_writable().map_err(self.queue.failure("write to"))?;
         print_report(&recheck::run(&self.submission, search)?);
@@ -151,7 +151,7 @@ impl DetachedLaunch {
         }
     }
 
-    /// Records what has become of the job, and returns the status of this process. `signal` is the first that it received.
+    /// Records what has become of the job. `signal` is the first that this process received.
     pub fn finish(&self, result: Result<JobStatus, GiveUp>, signal: Option<Signal>, console: &Console) -> JobStatus {
         let mut state = self.state();
         let id = self.submission.record.id;
@@ -186,8 +186,8 @@ impl DetachedLaunch {
             || has_reported)
         {
             // A queued job has failed to start or to pass its check, and nobody has stopped this launch. The job fails
-            // if `--wait` has expired, is set aside (*stalled*) if logins were refused, and is otherwise left for the
-            // runner to try later.
+            // if `--wait` has expired. After refused logins it is set aside (*stalled*). Otherwise the runner tries
+            // again later.
             let has_wait_expired =
                 self.submission.wait_limit.is_some_and(|limit| age(self.submission.submitted) >= limit);
             let end = EndRecord::now(JobState::Failed, Some(status.code), message.clone());
@@ -261,9 +261,9 @@ impl DetachedLaunch {
             return Ok(false);
         }
 
-        // Without a single `supervisor`, this process is the coordinator, which writes the log and owns the job.
+        // A job on one host is owned by its `supervisor` there. Without one, this process is the coordinator.
         let log = if supervisor.is_none() { Some(paths::open_log(&record.log)?) } else { None };
-        // The runner, and with it its copy of the ticket, may end as soon as the start is recorded.
+        // Copy the Kerberos ticket now. The runner's copy may disappear as soon as the start is recorded.
         let ticket_warning = if log.is_some() { kerberos::keep_own_ticket().err() } else { None };
         let start = StartRecord {
             at: clock::wall_seconds(),

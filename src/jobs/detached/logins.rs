@@ -1,10 +1,10 @@
-//! What the processes of one queue have learnt about unattended logins, as files in one directory.
+//! Remembers which ssh logins have worked or been refused, so that a thousand queued jobs do not get their host banned.
+//! sshd's `PerSourcePenalties` blocks a host after four failures in a row. Job commands and the queue's processes share
+//! this history as files. A failed write only repeats a login.
 //!
-//! A *check* is a login that starts nothing, and only finds out whether a job could start with nobody present.
-//!
-//! A passed check is remembered, so that a loop of submissions logs in once. A refusal is remembered for the
-//! credentials that were refused, so that a thousand jobs do not get their host banned: sshd's `PerSourcePenalties`
-//! blocks it after four failures in a row. Writes may fail: that only repeats a login.
+//! The queue does not repeat a refused login with the same credentials until a *retry*, which forgets all refusals
+//! after a pause. A *check* is a login that only tests whether a job could start. A passed check is reused, so that a
+//! loop of submissions logs in once.
 //!
 //! | File | Meaning | Lifetime |
 //! | --- | --- | --- |
@@ -12,7 +12,7 @@
 //! | `refused-CREDENTIALS-OPTIONS-HOST` | A host has refused this login | Until a retry or a passed check |
 //! | `retried` | The retry count, which lengthens the pause | Until no refusal follows a retry for an hour |
 //! | `accepted` | The logins that have worked | The latest 32 |
-//! | `offered-HASH` | A session's credentials have prompted a retry | Until a refusal |
+//! | `offered-HASH` | The waiting jobs have been told to try these credentials | Until a refusal |
 //! | `agent`, `kerberos-cache` | Where jobs that have lost their credentials find others | Until replaced |
 //!
 //! `ssh-config prepare` removes the refusals, and the retry count with them.
@@ -44,7 +44,6 @@ const LOGIN_RESULT_LIFETIME: Duration = Duration::from_secs(10 * 60);
 /// The longest wait for the result of another process's login. It is well within the lifetime of a grant.
 const LOGIN_LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How many of the latest sets of credentials and options are remembered as having worked.
 const ACCEPTED_LOGINS_MAX: usize = 32;
 
 const RETRIES_FILE: &str = "retried";
@@ -61,7 +60,8 @@ const KERBEROS_CACHE_FILE: &str = "kerberos-cache";
 pub(super) struct LoginKey(String);
 
 impl LoginKey {
-    /// An attended login may succeed where another fails, because it can use the user's shared connection.
+    /// `is_attended` means that the user's own command logs in. That may succeed where the queue fails, because it can
+    /// use the user's shared ssh connection.
     pub fn new(ssh: &SshArgs, credentials: &Credentials, is_attended: bool) -> Self {
         Self(format!("{}{}-", refusal_prefix(credentials), digest(&(ssh, is_attended))))
     }
@@ -82,7 +82,6 @@ impl LoginHistory {
         Self(directory)
     }
 
-    /// Whether a check of `check_key` has passed recently.
     pub fn has_check_passed_recently(&self, check_key: &impl Debug) -> bool {
         self.is_recent(&format!("{PASSED_CHECK_FILE_PREFIX}{}", digest(check_key)))
     }
@@ -114,13 +113,12 @@ impl LoginHistory {
         text.lines().map(str::to_owned).collect()
     }
 
-    /// Takes the lock `name`, so that processes log in one at a time and are not all refused at once. Returns `None` as
-    /// soon as the login's result `is_known`, or on an error or a timeout.
+    /// Makes processes log in one at a time, so that they are not all refused at once. Stops waiting and returns `None`
+    /// as soon as the login's result `is_known`, or on an error or a timeout.
     pub fn lock(&self, name: &str, is_known: impl Fn() -> bool) -> Option<Lock> {
         lock::wait_for_directory(&self.0.join(format!("lock-{name}")), LOGIN_LOCK_TIMEOUT, is_known)
     }
 
-    /// The hosts that have refused this login.
     pub fn refused_logins(&self, LoginKey(prefix): &LoginKey) -> Vec<(NodeId, Failure)> {
         let read = |name: String| {
             let host = NodeId::from_u64(name.strip_prefix(prefix)?.parse().ok()?);
@@ -139,14 +137,13 @@ impl LoginHistory {
         self.refusal_names().filter_map(|name| self.read_refusal(&name)).collect()
     }
 
-    /// Whether any host has refused these credentials.
     pub fn has_refusal_of(&self, credentials: &Credentials) -> bool {
         let prefix = refusal_prefix(credentials);
         self.names().any(|name| name.starts_with(&prefix))
     }
 
-    /// Returns true once for each combination of credentials, ssh agent and Kerberos cache, and again after a refusal.
-    /// New credentials thus prompt only one early retry of the refused logins.
+    /// Returns whether this combination of credentials, ssh agent and Kerberos cache is new since the latest refusal,
+    /// and remembers it. The waiting jobs are thus told only once to try it.
     pub fn record_offer(&self, credentials: &Credentials) -> bool {
         let name =
             format!("{OFFER_FILE_PREFIX}{}", hash(&(credentials, env::var_os(AGENT_VAR), env::var_os(CACHE_VAR))));
@@ -174,9 +171,9 @@ impl LoginHistory {
         self.remove(|name| name.starts_with(PASSED_CHECK_FILE_PREFIX) || name.starts_with(OFFER_FILE_PREFIX));
     }
 
-    /// Forgets the refusals if a retry of their logins is due, and counts that retry. Returns the time until it is due,
-    /// or `None` if no refusal is left. If `is_user_present`, the first retry is due at once, because the user may just
-    /// have repaired the host.
+    /// Forgets the refusals if their pause is over, and counts that as a retry. Returns the rest of the pause, or
+    /// `None` if no refusal is left. With `is_user_present` the first pause is skipped, because the user may just have
+    /// repaired the host.
     pub fn expire_refusals(&self, is_user_present: bool) -> Option<Duration> {
         let refused_at = self.refusal_names().filter_map(|name| self.modified(&name)).max()?;
         let count = fs::read_to_string(self.0.join(RETRIES_FILE)).ok().and_then(|text| text.parse().ok());

@@ -1,17 +1,15 @@
-//! Detached jobs, from `run --detach` until they have started. See `docs/internals/job-records.md`.
+//! Queues the jobs of `run --detach` until they start. See `docs/internals/job-records.md`.
 //!
-//! [`submit`] checks a job and saves its [`Submission`] in this host's `queue`. One [`runner`] per user and host
-//! registers the waiting jobs with the daemon, and starts a [`launch`] process for the few whose turn it is. That
-//! process finds a host like a foreground `run`, but records the start before it permits it. The target's supervisor
-//! then owns the job. A job on several hosts remains with the launch process, its coordinator.
+//! [`submit`] saves a job in this host's queue. One background process per user and host, the [`runner`], serves that
+//! queue. It starts a [`launch`] process for each job whose turn it is, which finds the job a host. A job that no host
+//! can start is *delayed*, and is checked again automatically.
 //!
-//! A job that no host can start is *delayed* until a `recheck` passes. `scheduler::dispatch` makes the decisions, and
-//! the `runner_log` and each job's [`story`] record them.
+//! This file reports and resumes *stalled* jobs, which need their user, usually because their logins were refused or
+//! their runner has died. `jobs`, `wait`, `logs`, `cancel` and `rerun` call it to queue those jobs again and start a
+//! runner.
 //!
-//! This file reports and resumes *stalled* jobs, which need their user: their logins were refused, or their runner has
-//! died. Commands such as `jobs`, `wait` and `logs` call `resume_local_jobs`, which queues them again and starts a
-//! runner. sshd may ban a host that keeps failing to log in, so a refused login is normally repeated only with new
-//! credentials or after a pause, which doubles from 5 minutes to an hour.
+//! A refused login is normally repeated only with new credentials or after a pause, because sshd may ban a host that
+//! keeps failing to log in. The pause doubles from 5 minutes to an hour.
 
 mod cancellation;
 mod crontab;
@@ -137,7 +135,7 @@ pub(crate) fn resume_local_jobs(store: &JobStore, console: &Console) {
     retries::resume(store, &queue, console);
 }
 
-/// Replaces a runner that has been killed. `last_dead` is the one that the previous call found, so a failure is reported once.
+/// Replaces a runner that has been killed. `last_dead` remembers that runner, so that each is handled only once.
 pub(crate) fn replace_dead_runner(store: &JobStore, last_dead: &mut Option<HostProcess>, console: &Console) {
     let dead = Queue::of_host(store, &local_hostname()).runner().filter(|runner| runner.is_running() == Some(false));
     if dead.is_some() && dead != *last_dead {
@@ -146,12 +144,12 @@ pub(crate) fn replace_dead_runner(store: &JobStore, last_dead: &mut Option<HostP
     }
 }
 
-/// Whether this host's queue is long, and has a runner and no stalled job. Such a queue needs no resuming.
+/// Whether this host's queue is long, has a runner and has no stalled job. `logs` then skips the slow resuming.
 pub(crate) fn has_long_running_queue(store: &JobStore) -> bool {
     Queue::of_host(store, &local_hostname()).is_long_and_running()
 }
 
-/// Lets submissions and waiting jobs repeat the logins that were refused.
+/// Lets submissions and waiting jobs repeat refused logins at once, for `ssh-config prepare`.
 pub(crate) fn forget_refused_logins(environment: &Environment, console: &Console) {
     let Ok(store) = JobStore::open(environment) else { return };
     queries::forget_refusals(&store);
@@ -205,8 +203,8 @@ fn restart_jobs(store: &JobStore, queue: &Queue, listing: &QueueListing, console
     }
 }
 
-/// Reports refused logins, and lets the jobs repeat them if that is due or the credentials have changed. Returns false if the
-/// stalled jobs would only stall again.
+/// Warns of refused logins, and lets the waiting jobs repeat them if the pause is over or this command has new
+/// credentials. Returns false if the stalled jobs would only stall again.
 fn retry_refused_logins(queue: &Queue, listing: &QueueListing, console: &Console) -> bool {
     let history = LoginHistory::for_queue(queue);
     let refusals = history.all_refused_logins();
@@ -214,12 +212,11 @@ fn retry_refused_logins(queue: &Queue, listing: &QueueListing, console: &Console
         return true;
     }
 
-    // `has_changed` means that no host has refused this session's credentials, and that they have not prompted a retry
-    // since the latest refusal. `expire_refusals` returns the rest of the pause, or forgets the refusals if it is over.
-    // A user at a terminal skips the first pause.
+    // Credentials are new if no host has refused them, and `record_offer` has not seen them since the latest refusal.
     let credentials = Credentials::current(true);
     let is_refused = history.has_refusal_of(&credentials);
     let has_changed = !is_refused && history.record_offer(&credentials);
+    // The rest of the pause, or `None` if it is over. A user at a terminal skips the first pause.
     let pause = history.expire_refusals(console.is_stderr_terminal());
     let should_retry = has_changed || pause.is_none();
 
@@ -263,8 +260,8 @@ fn requeue_stalled_jobs(store: &JobStore, queue: &Queue, listing: &QueueListing)
     let can_start = |id: &&JobId| queue.retain_if_waiting(store, **id).unwrap_or(false);
     let stalled: Vec<JobId> = listing.stalled.iter().filter(can_start).copied().collect();
     let orphaned_count = if queue.has_runner() { 0 } else { listing.waiting.iter().filter(can_start).count() };
-    // Before the jobs try again, forget the refused logins if their pause is over. Also make this session's ssh agent
-    // and Kerberos cache available to the jobs that have lost theirs.
+    // Forget the refused logins if their pause is over. Lend this command's ssh agent and Kerberos cache to the jobs
+    // that have lost theirs.
     if stalled.len() + orphaned_count > 0 {
         let history = LoginHistory::for_queue(queue);
         history.expire_refusals(false);

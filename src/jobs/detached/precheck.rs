@@ -1,10 +1,9 @@
-//! Decides at submission whether a detached job can be queued, to start later with nobody present. If it may need the
-//! user's help to log in, the submitting command starts the job itself and waits for that, or fails if the job has
-//! retries.
+//! Tests at submission whether a detached job could start later, with nobody present to answer ssh. If so,
+//! `run --detach` queues the job. If a login needs the user, the command instead starts the job itself, or fails if the
+//! job has retries.
 //!
-//! The check logs in to the job's possible hosts, without prompts and without starting anything, until one *passes*: it
-//! confirms that the job could start. Recent passes and refusals are reused, so a loop of 100 submissions usually logs
-//! in once.
+//! The check logs in to the job's possible hosts, without prompts, until one *passes*: it confirms that the job could
+//! start. Recent passes and refusals are reused, so a loop of 100 submissions usually logs in once.
 
 use std::env;
 use std::path::Path;
@@ -31,9 +30,8 @@ use crate::model::{HostView, NodeId};
 use crate::scheduler::dispatch::start_policy::{FAILED_LOGINS_MAX, NextStep, StartFailure, StartMode};
 
 pub(super) enum PrecheckOutcome {
-    /// The job can be queued.
     Unattended,
-    /// This host refused a login without a password and without a forwarded agent.
+    /// The named host needs a password, a forwarded agent or the confirmation of its key.
     NeedsInteractiveLogin(String),
     /// ssh cannot look up the host or the account, which may well be a mistake that the user should see.
     LookupFailed(Failure),
@@ -63,8 +61,8 @@ pub(super) fn check(
 
     let needs_login =
         local_access == Some(Access::Direct) && may_want_interactive_login(&search.launcher, table, &hosts);
-    // A pass is *conclusive* if it alone is enough to queue the job. A pass on this host is inconclusive if it needs no
-    // login, the job prefers another host, and the user could supply a password or forwarded agent now.
+    // A pass is *conclusive* if it alone is enough to queue the job. With `needs_login`, a pass on this host is not:
+    // the job prefers another host, and this host needs no ssh, so its pass says nothing about logins.
     let is_conclusive = |host: &HostView| !needs_login || host.id != table.own;
     let has_any_passed = || {
         hosts.iter().any(|host| host.is_available() && is_conclusive(host) && check_key.has_recent_pass(history, host))
@@ -80,7 +78,6 @@ pub(super) fn check(
     refusals.retain(|(id, _)| !search.launcher.is_direct(*id));
     let mut unknown_hosts = skip_unknown_hosts(&mut hosts, &refusals);
     let earlier_refusal = skip_refusing_hosts(&mut hosts, &refusals, &search.launcher);
-    // No host is left to ask. Report a recent refusal, or else an unknown key. With neither, queue the job unchecked.
     if hosts.is_empty() {
         let unknown_key = unknown_hosts.into_iter().next().map(PrecheckOutcome::NeedsInteractiveLogin);
         return Ok(earlier_refusal.or(unknown_key).unwrap_or(PrecheckOutcome::Unattended));
@@ -159,7 +156,7 @@ impl CheckKey {
         let login =
             (&record.ssh, &launcher.login().program, env::var_os(AGENT_VAR), record.host_count > 1, local_access);
 
-        // For a new log only the directory counts, because default names differ between jobs.
+        // For a new log only the directory counts, because its default name contains the job's id.
         let log = if record.log.exists() { Some(&*record.log) } else { record.log.parent() };
         let paths = (&plan.spec.directory, &plan.spec.command[0], log, env::var_os("PATH"));
 
@@ -211,7 +208,7 @@ fn skip_refusing_hosts(
     refusing_hosts.first().map(|host| PrecheckOutcome::NeedsInteractiveLogin(host.name.to_string()))
 }
 
-/// Reports the hosts that failed before one accepted the job. `is_direct` says that this one needed no login.
+/// Reports the hosts that failed before one passed. `is_direct` means that the passing host needed no login.
 fn warn_about_failed_hosts(failed_hosts: &[FailedHost], is_direct: bool, plan: &JobPlan) {
     let unfit_hosts = failed_hosts.iter().filter(|failed| cannot_start_job(failed));
     for failure in unfit_hosts.flat_map(|failed| &failed.status.failure) {
@@ -227,13 +224,13 @@ fn warn_about_failed_hosts(failed_hosts: &[FailedHost], is_direct: bool, plan: &
 }
 
 /// Whether the job would rather run on another host, and the user can log in now with a password or a forwarded agent.
-/// If unattended logins are refused, the job should then start at once instead of being queued.
 fn may_want_interactive_login(launcher: &Launcher<'_>, table: &HostTable, hosts: &[&HostView]) -> bool {
     let has_other_host = hosts.iter().any(|host| host.id != table.own && host.is_available());
     let is_this_host_best = launcher.query().rank(table).best(1).iter().any(|host| host.id == table.own);
     has_other_host && !is_this_host_best && (can_prompt_user() || SshAgentState::detect() == SshAgentState::Forwarded)
 }
 
+/// Whether the host was reached but could not start the job, as with a missing program or a full disk.
 fn cannot_start_job(failed: &FailedHost) -> bool {
     matches!(failed.step, NextStep::CheckOtherHosts(_))
 }

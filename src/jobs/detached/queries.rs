@@ -1,5 +1,5 @@
-//! Job commands log in to a host to ask how its jobs have ended. This keeps them from repeating a refused login,
-//! because a script may poll all night and get this host banned.
+//! Keeps job commands from repeating a refused login when they ask a host how its jobs have ended. A script that polls
+//! all night could otherwise get this host banned.
 
 use std::fs;
 use std::path::PathBuf;
@@ -13,7 +13,7 @@ use crate::launch::ssh::credentials::Credentials;
 use crate::launch::ssh::login_error::LoginError;
 use crate::model::NodeId;
 
-/// Calls `ask`, unless `host` has refused the same credentials and no retry is due.
+/// Calls `ask`, unless `host` has refused the same credentials and the pause after that refusal is not over.
 pub(crate) fn ask_unless_refused<T>(
     store: &JobStore,
     host: NodeId,
@@ -35,6 +35,7 @@ pub(crate) fn ask_unless_refused<T>(
     result
 }
 
+/// Ends all pauses, for `ssh-config prepare`.
 pub(super) fn forget_refusals(store: &JobStore) {
     // Usually there are none, and any that stay will expire.
     let _ = fs::remove_dir_all(directory(store));

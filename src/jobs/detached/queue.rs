@@ -1,4 +1,8 @@
-//! The waiting jobs of one submitting host, in `queue/HOST` below the job records.
+//! Stores the detached jobs that wait on one submitting host, in `queue/HOST` below the job records.
+//!
+//! `run --detach` adds jobs. A background process, the *runner*, starts a *launch* process for each job whose turn it
+//! is. A *stalled* job is set aside, usually until its user acts, whereas a *delayed* one is checked again
+//! automatically.
 //!
 //! | File | Contents |
 //! | --- | --- |
@@ -14,9 +18,6 @@
 //! | `queries/` | the refused logins of job commands |
 //!
 //! The queue only says which jobs to try. Their records decide whether they start.
-//!
-//! The *runner* is the background process that starts a *launch* process for each job whose turn it is. A *stalled* job
-//! is set aside, usually until its user acts, whereas a *delayed* one is checked again automatically.
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -70,7 +71,7 @@ pub(super) struct QueueListing {
     pub skipping_hosts: BTreeSet<JobId>,
 }
 
-/// The jobs of one delayed group.
+/// Similar jobs, which are delayed and checked together.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct DelayedJobs {
     pub cause: String,
@@ -92,7 +93,6 @@ impl Queue {
         &self.0
     }
 
-    /// Describes an error of an operation on this queue.
     pub fn failure(&self, action: &str) -> impl Fn(io::Error) -> Failure {
         move |error| {
             let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
@@ -126,14 +126,12 @@ impl Queue {
         Ok(listing)
     }
 
-    /// Counts a job that is about to be added, and lists the others.
+    /// Lists the queue, so that a submission can see whether it is full or has stalled jobs. Listing a long queue each
+    /// time would be slow, so the result is empty if such a queue is known to have room and no stalled job.
     ///
-    /// The caller needs the listing to see whether the queue is full or has stalled jobs. Listing a long queue for each
-    /// submission would be slow, so each appends a byte to the `tally` file. If that has 32 to 10,000 bytes and a
-    /// runner is alive, the queue is taken to have room and no stalled job, and an empty listing is returned.
-    ///
-    /// Otherwise the queue is listed, and the tally is set to the true count, or removed if the queue is short.
-    /// Stalling a job also removes the tally, so that the next submission lists the queue and finds that job.
+    /// Each submission appends a byte to the `tally` file. The listing is skipped if the tally has 32 to 10,000 bytes
+    /// and a runner is alive. Otherwise the tally is reset to the true count, or removed if the queue is short.
+    /// Stalling a job removes the tally too, which forces a listing.
     pub fn list_for_submission(&self) -> io::Result<QueueListing> {
         // The tally is opened before the listing, so that it stays removed if a job stalls meanwhile.
         let tally = OpenOptions::new().append(true).create(true).mode(0o600).open(self.0.join(TALLY_FILE));
@@ -294,7 +292,7 @@ impl Queue {
         fs::rename(self.file(id, STALLED_SUFFIX), self.file(id, ""))
     }
 
-    /// Publishes why jobs are delayed. A full home may be the cause, so the local directory is the second choice.
+    /// Saves why jobs are delayed, for `peermon jobs`. If the home directory is full, a local file is used instead.
     pub fn set_delays(&self, delays: &[DelayedJobs]) -> io::Result<()> {
         let files = self.delay_files();
         let bytes = serde_json::to_vec(delays)?;
@@ -305,8 +303,7 @@ impl Queue {
         if written.is_some() || delays.is_empty() { Ok(()) } else { Err(ErrorKind::StorageFull.into()) }
     }
 
-    /// Reads what `set_delays` has published. The local file takes precedence, because it is written only when the file
-    /// in the home directory cannot be updated.
+    /// The local file takes precedence, because it is written only when the one in the home cannot be updated.
     pub fn delays(&self) -> Vec<DelayedJobs> {
         let read = |path| serde_json::from_slice(&fs::read(path).ok()?).ok();
         self.delay_files().into_iter().rev().find_map(read).unwrap_or_default()

@@ -1,11 +1,11 @@
-//! Asks the hosts whether a queued job that was blocked could start now, without starting it. The queue's runner starts
-//! a launch process for this check, after pauses that grow from 2 s to 5 minutes.
+//! Finds out whether a queued job that no host could start can start now, for example because its missing directory has
+//! been created. The queue runs this check in a child process, after pauses that grow from 2 s to 5 minutes. The check
+//! starts nothing.
 //!
-//! `Ready` lets the queue launch the job again. `Blocked` lists which hosts have *rejected* it, which means that its
-//! program, directory or log is unusable there. The queue fails a job that all hosts have rejected for 15 minutes.
+//! A host *rejects* a job if the job's program, directory or log is unusable there. The queue fails a job that all
+//! hosts have rejected for 15 minutes.
 //!
-//! Similar jobs share one check. A log file that exists but is unusable concerns only this job, so the others need not
-//! wait for it.
+//! Similar jobs share the result. The exception is an existing but unusable log file, which concerns only this job.
 
 use super::launch_process::LaunchReport;
 use super::{Submission, precheck};
@@ -17,7 +17,7 @@ use crate::scheduler::dispatch::start_policy::{NextStep, StartFailure};
 
 pub(super) fn run(submission: &Submission, mut search: HostSearch<'_>) -> Result<LaunchReport, GiveUp> {
     let record = &submission.record;
-    // The *coordinator* of a job on several hosts writes the log on this host, so the path must be usable here.
+    // A job on several hosts has a *coordinator* process on this host, which must be able to write the log.
     if submission.has_coordinator()
         && let Err((failure, is_rejected)) = precheck::check_coordinator_log(&record.log)
     {
@@ -30,8 +30,8 @@ pub(super) fn run(submission: &Submission, mut search: HostSearch<'_>) -> Result
 
     let table = search.launcher.query().fetch_host_table()?.table;
     let hosts = search.possible_hosts(&table);
-    // The job stays blocked only if no host accepts it and one has a fault that needs repair (`CheckOtherHosts`), such
-    // as a rejection or a full disk. An ordinary launch reports refused logins and waits for unreachable hosts.
+    // The job stays blocked only if no host accepts it and some host needs repair (`CheckOtherHosts`), as after a
+    // rejection or on a full disk. Refused logins and unreachable hosts are left to the next real attempt to start it.
     let failed_hosts = match search.check_hosts(hosts.clone()) {
         Ok(CheckResult { accepting_host: None, failed_hosts }) => failed_hosts,
         Ok(_) | Err(GiveUp::LoginFailed(_)) => return Ok(LaunchReport::Ready),

@@ -1,4 +1,5 @@
-//! Registers the runner's waiting jobs with the local daemon, which decides whose *turn* it is to look for a host.
+//! Registers the user's queued jobs with the local daemon, which decides whose *turn* it is to look for a host. The
+//! queue's background process calls this.
 //!
 //! A job's *shape* is a hash that is equal for jobs that the same hosts can serve. Such jobs wait behind each other.
 
@@ -19,7 +20,7 @@ const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 /// Longer than the daemon keeps a silent connection.
 const DAEMON_SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The jobs that one daemon knows, with their shapes.
+/// The jobs that one daemon knows.
 #[derive(Default)]
 pub(super) struct DaemonRegistration {
     shapes: BTreeMap<JobId, u64>,
@@ -73,7 +74,8 @@ impl DaemonRegistration {
     }
 }
 
-/// Calls `notify` with false when turns have changed, and with true for each new subscription, as after a restart of the daemon.
+/// Calls `notify(false)` when turns change. Calls `notify(true)` after each new connection, because the daemon may have
+/// restarted and lost the jobs.
 pub(super) fn watch_queue(daemon: &SavedDaemonSelector, environment: &Environment, notify: impl Fn(bool)) {
     let Some(selector) = daemon.selector() else { return };
     loop {

@@ -1,12 +1,11 @@
-//! The runner: the one background process that launches a user's waiting jobs from this host. It exits when none is
-//! left.
+//! The *runner*: the background process that starts a user's detached jobs from this host, after the submitting
+//! commands have exited. A submission starts it, and it exits when no job is left to start or retry.
 //!
-//! Each pass reads the queue directory, asks the daemon whose turn it is, and passes the changes as events to the
-//! [`Dispatcher`]. The runner performs and logs the resulting actions, chiefly starting a launch process, which finds a
-//! host for one job. A *stalled* job has been set aside, usually because its logins were refused. See
-//! `docs/internals/dispatch.md`.
+//! Each pass reads the queue and asks the daemon whose turn it is. The [`Dispatcher`] decides what to do, and the
+//! runner does it. Chiefly it starts *launch* processes, each of which finds a host for one job. A *stalled* job has
+//! been set aside, usually because its logins were refused. See `docs/internals/dispatch.md`.
 //!
-//! There is no lock. The latest runner to register itself stays, and the job records keep two from starting the same
+//! There is no lock. Of two runners, the later one to register stays. The job records keep both from starting the same
 //! job.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -165,6 +164,7 @@ pub(crate) fn run(store: JobStore) -> io::Result<()> {
 /// What wakes the runner.
 enum Notice {
     Wake,
+    /// Refused logins may work now, so the launches must start over.
     Relaunch,
     /// The daemon may have restarted.
     Subscribed(SavedDaemonSelector),
@@ -226,7 +226,6 @@ impl Runner {
         let result = self.retries.update(|id| self.jobs.contains_key(&id), &mut self.log);
         self.log.check("watch the jobs that have retries", result);
 
-        // The runner may exit if no job waits, no attempt may need a retry, and no stalled job will be queued again.
         let is_empty =
             self.read_queue()? && !retries::is_any_possible(&self.store)? && self.stalled_jobs_to_retry()?.is_empty();
         self.publish_delays();
@@ -256,7 +255,6 @@ impl Runner {
         }
     }
 
-    /// Passes an event to the dispatcher, and performs the actions.
     fn handle(&mut self, event: Event) {
         let mut events = VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
@@ -296,7 +294,7 @@ impl Runner {
         })?;
         submission.is_check = is_check;
 
-        // Clear the list of skipped hosts that an earlier launch of this job may have left.
+        // An earlier launch of this job may have left a list.
         self.log.check("remove a list of avoided hosts", self.queue.set_skipped_hosts(id, &[]));
         let launch = LaunchProcess::spawn(&self.store, &self.queue, submission)
             .map_err(|error| LaunchResult::Blocked(Obstacle::new(format!("cannot launch it: {error}"))))?;
@@ -336,8 +334,8 @@ impl Runner {
         let stalled_jobs = self.stalled_jobs_to_retry()?;
         let history = LoginHistory::for_queue(&self.queue);
         let had_refusals = !history.all_refused_logins().is_empty();
-        // `pause` is the time until the retry, or `None` if no refusal is left. If the refusals have just expired,
-        // logins may work again, as with new credentials.
+        // `pause` is the rest of the pause, or `None` once the refusals are forgotten. The launches must then start
+        // over, just as with new credentials.
         let pause = history.expire_refusals(false);
         self.next_refusal_check = clock::now().after(pause.unwrap_or(Backoff::REFUSED_LOGIN.pause(1)));
         if had_refusals && pause.is_none() {
@@ -444,7 +442,7 @@ impl Runner {
         Ok(self.jobs.is_empty() && self.unwritten_ends.is_empty() && !has_unreadable_jobs)
     }
 
-    /// Adds the job, unless it is not waiting, or not yet.
+    /// Adds the job to `self.jobs` if its record says that it waits.
     fn load(&mut self, id: JobId) -> Result<(), LoadError> {
         let is_waiting = self.queue.retain_if_waiting(&self.store, id).map_err(|error| match &error {
             RecordError::Io { error: cause, .. } if cause.raw_os_error().is_some() => {
@@ -521,7 +519,6 @@ impl Runner {
     }
 }
 
-/// Whether a queue file is truncated or corrupt.
 fn is_damage(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::InvalidData)
 }

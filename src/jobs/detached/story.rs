@@ -1,8 +1,9 @@
-//! A detached job's *story*, for `peermon jobs ID`: the events that have kept it from starting, and its next attempts.
+//! Tells the user why a detached job has not started, and when it is tried next. `peermon jobs ID` shows this as
+//! HISTORY and NEXT TRY.
 //!
-//! The *runner*, which serves the user's queue, starts a *launch* process to find the job a host. Both record events
-//! here. The launch also saves the hosts that it skips, for example because they refused its login, or declined the job
-//! after the user's jobs kept failing there.
+//! The queue's processes record each obstacle here. They also save which hosts the job skips. A host is skipped, for
+//! example, if it has refused the login, or if it *pauses*: it declines the user's jobs for a while, because they kept
+//! failing there.
 
 use std::fmt::Display;
 
@@ -22,12 +23,12 @@ use crate::scheduler::dispatch::streak::Blame;
 /// A file in the job's record. Each line begins with a Unix time.
 const STORY_FILE: &str = "story";
 
-/// A full file is rotated once. Together, the two files fill at most a screen.
+/// A full file is renamed and a new one begun. Only these two are kept, so they fit on a screen.
 const STORY_BYTES_MAX: u64 = 2048;
 
 pub(super) fn record(store: &JobStore, id: JobId, text: impl Display) {
     let line = format!("{} {}\n", clock::wall_seconds(), escape_to_one_line(&text.to_string()));
-    // The runner's log has the line too, even if the home directory is full.
+    // The queue's log has the line too, even if the home directory is full.
     ignore_error(
         "add to the job's history",
         bounded_log::append(&store.dir(id).join(STORY_FILE), &line, STORY_BYTES_MAX),
@@ -54,8 +55,8 @@ pub(crate) fn describe(store: &JobStore, job: &JobSummary) -> Vec<(&'static str,
     rows
 }
 
-/// When a waiting job is tried next. If the runner has delayed it with a group of similar jobs, the only line is the
-/// time of that group's next check. Otherwise there is one line for each host that the job skips at present.
+/// When a waiting job is tried next. If no host can start the job, that is the time of the queue's next check.
+/// Otherwise there is one line for each skipped host.
 fn next_attempts(store: &JobStore, record: &JobRecord) -> Vec<String> {
     let queue = Queue::of_host(store, &record.origin);
     if let Some(group) = queue.delays().into_iter().find(|group| group.jobs.contains(&record.id)) {
@@ -66,13 +67,13 @@ fn next_attempts(store: &JobStore, record: &JobRecord) -> Vec<String> {
         // Without a time, the host is excluded indefinitely, usually after a failed login.
         let Some(until) = until else { return format!("on {name} when refused logins are repeated") };
         let avoidance = AvoidedHosts::of_store(store).find_by_name(&name).unwrap_or_default();
-        // `Confirmed` means that the host has kept failing jobs that work elsewhere. A rerun has already failed once,
-        // so it goes there only as a last resort, unless a job has started there since the host declined (`is_used`).
+        // A rerun has already failed once, so it goes only as a last resort to a host that fails jobs which work
+        // elsewhere (`Confirmed`). `is_used` means that the host has meanwhile started a job again.
         if avoidance.blame == Blame::Confirmed && !avoidance.is_used && record.rerun_of().is_some() {
             return format!("on {name} only if no similar job starts and works elsewhere");
         }
-        // Show the later of the launch's next request (`until`) and the end of the host's pause (`due_at`). During a
-        // pause of 12 minutes the launch asks every minute, but only in case a success has ended the pause.
+        // The job asks the host again at `until`, but the host declines until `due_at`. If the job asks in 1 minute and
+        // the pause ends in 12, show the time in 12 minutes.
         format!("{} on {name}", format_rfc3339(until.max(avoidance.due_at)))
     };
     skipped_hosts(&queue, record.id).into_iter().map(describe).collect()

@@ -104,8 +104,8 @@ impl Submission {
             kerberos_ticket: KerberosTicket::current(),
             daemon: match &plan.daemon {
                 DaemonSelector::OfPort(port) => SavedDaemonSelector::Port(port.to_string()),
-                // Make the path absolute, because the runner has another working directory. The socket of another
-                // user's shared network has an abstract name rather than a path, so the next arm keeps it as it is.
+                // Make the path absolute, because the queue has another working directory. The socket of a shared
+                // network has an abstract name, which must stay as it is.
                 DaemonSelector::At(DaemonLocation::Socket(socket)) if plan.daemon.shared_network_owner().is_none() => {
                     SavedDaemonSelector::Address(
                         path::absolute(socket).as_ref().unwrap_or(socket).display().to_string(),
@@ -139,7 +139,8 @@ impl Submission {
         }
     }
 
-    /// Submits the job again, from a new process that has its environment with the `variables` and today's credentials.
+    /// Submits the job again from a new process, which gets the saved environment, `variables` and this login's
+    /// credentials.
     pub fn spawn_rerun_process(&self, variables: &[(String, OsString)]) -> io::Result<Child> {
         let is_of_login = |name: &OsString| matches_variable_list(LOGIN_CREDENTIAL_VARS, name);
         let original = self.environment.iter().filter(|(name, _)| !is_of_login(name)).cloned();
@@ -171,16 +172,17 @@ impl Submission {
         self.record.id
     }
 
-    /// The client port of the user's `net up` network, if the job was submitted to it. The job's launch needs the port,
-    /// because commands find that network by themselves only while its daemon runs.
+    /// The daemon's port, if the job was submitted to the user's private network (`net up`).
+    ///
+    /// Commands detect that network only while its daemon runs. With the explicit port, a queued job waits for a
+    /// stopped daemon instead of using another network.
     pub fn private_network_port(&self) -> Option<Port> {
         let DaemonSelector::OfPort(port) = self.daemon.selector()? else { return None };
         let environment = Environment::of_process();
         if port == Port::CLIENT || !nfs::exists(&deployment::deployment_dir(&environment)?) {
             return None;
         }
-        // The job's port counts as the network's unless the network is known to use another. After a reboot, only the
-        // machine that ran `net up` knows the network's port.
+        // The network's port may be unknown after a reboot. The job's port is then assumed to be it.
         deployment::client_port(&environment).is_none_or(|current| current == port).then_some(port)
     }
 
@@ -236,7 +238,8 @@ impl Submission {
         command
     }
 
-    /// Turns `peermon` into the job's launch process. Closing the child's input stops it, unless the job has started.
+    /// Runs `peermon` as the *launch* process, which finds the job a host. Closing the child's input stops it, unless
+    /// the job has started.
     pub(super) fn spawn_launch_process(&self, peermon: &mut Command) -> io::Result<Child> {
         let bytes = self.encode()?;
         peermon.args(["hold", "launch", &self.record.id.to_string()]).stdin(Stdio::piped());
@@ -252,7 +255,6 @@ pub(super) fn age(submitted: SystemTime) -> Duration {
     submitted.elapsed().unwrap_or_default()
 }
 
-/// The request with its current age.
 pub(super) fn request_with_current_age(request: &JobRequest, submitted: SystemTime) -> JobRequest {
     JobRequest { age_seconds: u32::try_from(age(submitted).as_secs()).unwrap_or(u32::MAX), ..request.clone() }
 }

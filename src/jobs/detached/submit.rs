@@ -1,9 +1,13 @@
-//! Submits a detached job (`run --detach`).
+//! Submits a detached job (`run --detach`), and prints its id.
 //!
-//! Normally the job is checked and saved in the queue, whose background process, the *runner*, launches it later. The
-//! launch is *attended* instead if the job may not wait, if its login needs the user, or if ssh cannot find the host or
-//! account. This command then stays until the job has started. The last two cases are errors with `--retries`,
-//! because later attempts are unattended.
+//! Normally the job is checked and saved in the queue, whose background process, the *runner*, starts it later. The
+//! command instead stays until the job has started (an *attended* launch) in three cases:
+//!
+//! - The job may not wait.
+//! - Its login needs the user.
+//! - ssh cannot find the host or account.
+//!
+//! With `--retries` the last two cases are errors, because nobody attends the later attempts.
 //!
 //! A job on several hosts has a *coordinator*: the process that launches it, which keeps running on this host.
 
@@ -40,7 +44,6 @@ use crate::scheduler::reservation::waiter::WaitLimit;
 /// How often to try to replace a runner. The old one stays if it registers itself again before the new one does.
 const RUNNER_REPLACEMENTS_MAX: usize = 5;
 
-/// The command line that describes a job.
 pub(crate) struct CommandLine<'a> {
     /// All arguments of `peermon run`, beginning with the program.
     pub arguments: Vec<OsString>,
@@ -49,7 +52,7 @@ pub(crate) struct CommandLine<'a> {
     pub attempt: Option<Attempt>,
 }
 
-/// Checks the job, queues or starts it, and prints its id. Returns the exit code.
+/// Checks the job, and queues or starts it. Returns the exit code.
 pub(crate) fn submit(
     mut plan: JobPlan,
     mut launcher: Launcher<'_>,
@@ -118,6 +121,7 @@ pub(crate) fn submit(
         }
     }
 
+    // The job was not queued, so its launch is attended.
     queue.check_writable().map_err(queue.failure("write to"))?;
     super::restart_stalled_jobs(&store, &queue, &console);
 
@@ -228,8 +232,9 @@ fn enqueue(
 
 /// Whether to replace the runner `pid` with one that this process starts.
 ///
-/// A job that starts on this host without ssh inherits the runner's limits, priority and groups (its context). The
-/// runner is therefore replaced if this process allows strictly more, or as much with another executable.
+/// A job that starts on this host without ssh inherits the runner's limits, priority and groups (its *context*). The
+/// runner is therefore replaced if this process's context allows more. With equal contexts, only a runner with another
+/// executable is replaced.
 fn needs_new_runner(pid: i32, submission: &Submission, may_start_locally: bool) -> bool {
     // The runner of an earlier release would ignore the job's retries and context.
     let is_other_release = runs_other_executable(pid);
@@ -241,12 +246,11 @@ fn needs_new_runner(pid: i32, submission: &Submission, may_start_locally: bool) 
     }
 
     let Some((own, runner)) = ProcessContext::current().zip(ProcessContext::of_process(pid)) else { return false };
-    // Keep the runner if it allows something that this process does not, or if context and executable are the same.
     if !own.includes(&runner) || runner.includes(&own) && !is_other_release {
         return false;
     }
-    // A runner that starts in a systemd unit (a desktop or service) ends with that unit. If this process is in one,
-    // replace the runner only if the old one is in a unit too, or the new one can leave it.
+    // Keep the old runner if it would survive longer. A runner that cannot leave its systemd unit (a desktop or
+    // service) ends with that unit.
     !logind::is_in_unit("self") || logind::is_in_unit(&pid.to_string()) || logind::can_leave_unit()
 }
 
@@ -309,7 +313,8 @@ pub(super) fn store_job(submission: &Submission, store: &JobStore, queue: &Queue
     result
 }
 
-/// Removes the job's other files unless its record exists, which a simultaneous rerun may have created.
+/// Removes the files of a failed submission. They stay if the job has a record, which a simultaneous `peermon rerun`
+/// may have created under the same id.
 fn discard_unless_recorded(record: &JobRecord, store: &JobStore, queue: &Queue) {
     if !nfs::exists(&store.dir(record.id)) {
         queue.remove(record.id);
@@ -318,7 +323,6 @@ fn discard_unless_recorded(record: &JobRecord, store: &JobStore, queue: &Queue) 
     }
 }
 
-/// Prints the id of a job that has been accepted.
 fn announce(submission: &Submission, console: &Console) -> Result<(), Failure> {
     let store = submission.store();
     let id = submission.record.id;

@@ -1,9 +1,9 @@
-//! The part of `run --retries` that the queue's runner performs: it watches the attempts that have left the queue, and
-//! queues the next ones.
+//! Repeats the failed jobs of `run --retries`. The queue's background process, the *runner*, calls this regularly.
 //!
-//! Each attempt that has retries left has a *mark*, a file by which the periodic scan finds it. An attempt that has
-//! started is retried only after a *survey*, a child process that asks the hosts, has confirmed that none of its
-//! processes is left.
+//! Each attempt is a job of its own. An attempt that has started is retried only when none of its processes is left, so
+//! that two attempts never run at once. A child process, the *survey*, asks the hosts to confirm that.
+//!
+//! The runner finds the attempts that have retries left by their *marks*, which are empty files.
 
 mod next_attempt;
 mod survey_process;
@@ -41,8 +41,8 @@ const SURVEY_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// Each retry costs several syncs, during which the runner launches nothing.
 const RETRIES_PER_SCAN_MAX: usize = 100;
 
-/// Whether this host needs a runner for retries, even if its queue is empty. It does if a marked attempt still has its
-/// directory and is not *stalled* (queued, but unable to start at present).
+/// Whether this host needs a runner for retries, even if no job waits. An attempt does not count if its record has been
+/// deleted, or if it is *stalled* (set aside in the queue).
 pub(super) fn is_any_possible(store: &JobStore) -> io::Result<bool> {
     let host = local_hostname();
     let ids = store.retry_marks(&host)?;
@@ -115,8 +115,7 @@ impl Retries {
 
         for &id in ids.difference(&self.queue.list()?.stalled) {
             if let Err(error) = self.take_step(id, log) {
-                // `InvalidData` ends the retries, while other errors are logged and the next scan tries again. Report
-                // nothing if the job's files are gone only because it has just succeeded or been rerun.
+                // `InvalidData` ends the retries. Other errors are logged, and the next scan tries again.
                 if error.kind() == ErrorKind::InvalidData && self.has_become_final(id) {
                     continue;
                 }
@@ -134,7 +133,7 @@ impl Retries {
         Ok(())
     }
 
-    /// A job can succeed or be rerun at any moment, which removes its saved submission.
+    /// Whether the job needs no retry after all. A success or rerun removes its saved submission, which is no error.
     fn has_become_final(&self, id: JobId) -> bool {
         let Ok(job) = self.store.load(id) else { return false };
         self.status(&job).is_ok_and(|status| next_step(status) == RetryStep::Finish)
@@ -142,7 +141,7 @@ impl Retries {
 
     /// Fails with [`ErrorKind::InvalidData`] if the job can never be retried.
     fn take_step(&mut self, id: JobId, log: &mut RunnerLog) -> io::Result<()> {
-        // A queued job may lack its record, which a submission writes after the queue file and the mark.
+        // A submission writes the record last, so a missing record is no error while the job is in the queue.
         let is_in_queue = self.queue.file(id, "").exists();
         let job = match self.store.load(id) {
             Ok(job) => job,
@@ -160,8 +159,8 @@ impl Retries {
         }
     }
 
-    /// Whether the retry must still wait. A quick failure is followed by a pause, counted from the survey's
-    /// confirmation.
+    /// Whether the retry must still wait. A quick failure is followed by a pause, so that a brief fault does not use up
+    /// all attempts. The pause begins when a survey confirms the stop.
     fn is_pausing(&self, StoredJob { record, progress }: &StoredJob) -> bool {
         let (JobProgress::Ended(Some(start), end), Some(attempt)) = (progress, record.attempt()) else { return false };
         let pause = retries::pause(attempt.number, end.state, Duration::from_secs(end.at.saturating_sub(start.at)));

@@ -1,5 +1,6 @@
-//! Queues the next attempt of a job with `--retries`. It skips `peermon rerun`'s checks, because a queued job can await
-//! repairs.
+//! Queues the next attempt of a failed job with `--retries`, as a copy of the job with a new id.
+//!
+//! Unlike `peermon rerun`, this does not check that the job could start. If it cannot, it waits in the queue.
 
 use std::ffi::OsString;
 use std::io;
@@ -17,6 +18,7 @@ use crate::os::clock;
 /// Returns false if the user is rerunning the job, or has done so.
 pub(super) fn enqueue(previous: Submission, store: &JobStore, queue: &Queue) -> io::Result<bool> {
     let id = previous.record.id;
+    // `Ok(None)` means that another process has the lock.
     let lock = store.lock_saved_submission(id);
     if matches!(lock, Ok(None)) || store.read_rerun(id).is_some() {
         return Ok(false);

@@ -1,5 +1,7 @@
-//! Runs `peermon hold survey`, which asks hosts whether jobs with `--retries` have ended. The queue's runner uses a
-//! child process, because the logins may be slow and need a job's environment.
+//! Starts a *survey* (`peermon hold survey`), which asks hosts whether jobs with `--retries` have stopped.
+//!
+//! The queue's background process needs the answer before it retries a job. It leaves the asking to a child process,
+//! because the ssh logins may be slow and must run with the job's saved environment.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -16,7 +18,7 @@ use crate::jobs::detached::submission::SavedDaemonSelector;
 use crate::model::job::JobId;
 use crate::os::process::background;
 
-/// What a survey prints. The ends that it finds go into the records.
+/// What a survey prints.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct SurveyReport {
     /// The jobs that have ended, and have no process on any of their hosts.
