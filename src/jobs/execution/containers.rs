@@ -1,8 +1,11 @@
-//! Keeps a job's containers on its GPUs, which a *selector* variable such as `CUDA_VISIBLE_DEVICES` names.
+//! Keeps a job's containers on the GPUs that the job has reserved. A *selector* variable such as `CUDA_VISIBLE_DEVICES`
+//! names those GPUs, but a container may not inherit it.
 //!
-//! Apptainer and Singularity take the selection from prefixed variables. The *engines* Docker, Podman, nerdctl and
-//! Enroot pass no variable unless an option names it, so the user is told which option to add. The arguments in a
-//! command line are separated by NUL bytes.
+//! For Apptainer and Singularity, this file sets prefixed copies of the selector, which they pass on. The *engines*
+//! Docker, Podman, nerdctl and Enroot need an option instead. If the job's command lacks that option, the user gets a
+//! warning, at submission and on the job's host.
+//!
+//! Each `command_line` here is a list of arguments, separated by NUL bytes.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -72,8 +75,8 @@ fn is_one_apptainer_command(arguments: &[String]) -> bool {
         return false;
     }
 
-    // Split the argument into words, and find the program again: `apptainer` in `sh -c 'apptainer run x.sif'`. It does
-    // not count if `env` sets a selector before it.
+    // For `sh -c 'apptainer run x.sif'`, the search above found the whole quoted argument. Search its words for the
+    // program. The program does not count if `env` sets a selector before it.
     let words: Vec<String> = arguments[..=position].join(" ").split_whitespace().map(str::to_owned).collect();
     let Some(position) = script_position::find(&words) else { return false };
     let mut assignments = words[..position].iter().filter_map(|word| word.split_once('='));

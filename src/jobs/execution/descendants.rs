@@ -1,4 +1,4 @@
-//! Finds and signals the processes of a supervised job.
+//! Finds and signals a job's processes for the *supervisor*, the process that runs the job on its host.
 //!
 //! The supervisor is a subreaper, so a process remains its descendant even if it calls `setsid` and its parent exits.
 
@@ -115,7 +115,8 @@ impl Descendants {
         }
     }
 
-    /// Whether something, such as systemd, has signalled every process. This is inferred from the watchdog's end.
+    /// Whether something, such as systemd, has signalled every process. The watchdog is idle and outside the job, so
+    /// its end is taken as proof.
     pub fn were_all_signalled(&mut self) -> bool {
         !matches!(self.cleanup_watchdog.try_wait(), Ok(None))
     }

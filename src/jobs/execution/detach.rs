@@ -1,5 +1,7 @@
-//! Lets a job's supervisor outlive its *caller*, the process that launched it. The supervisor leaves the login, writes
-//! the job's log and records the job's end.
+//! Keeps a detached job running after its ssh login has ended.
+//!
+//! The *supervisor* runs the job on its host. The *caller*, on the submitting host, starts the supervisor and permits
+//! the job's start. The supervisor then leaves the login, writes the job's log and records the job's end.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -107,9 +109,11 @@ impl DetachedJob {
 
     /// Handles a job whose command was not started, and returns whether to report `end` to the caller.
     ///
-    /// The end is recorded if the caller has permitted the start, or has recorded this supervisor as the job's owner.
-    /// Otherwise the caller may still try another host. Before the permission, a signal other than a cancellation is
-    /// not reported: it is not the job's fault, so the caller sees a broken connection, which it may retry.
+    /// Once the caller has permitted the start, or recorded this supervisor as the job's owner, the job cannot move to
+    /// another host. Only then is the end recorded.
+    ///
+    /// Before the permission, a signal other than a cancellation is not reported, because it is not the job's fault.
+    /// The caller sees a broken connection instead, which it may retry.
     pub fn handle_failed_start(self, end: &JobEnd, signal: Option<Signal>) -> bool {
         if channel::is_start_permitted() {
             self.write_log_warning();
@@ -144,7 +148,7 @@ impl DetachedJob {
 
     /// Blocks for as long as the record or the log cannot be written.
     fn write_end(mut self, mut end: EndRecord) {
-        // Closing the job's pipe lets the holder release the reservation while the writes below are blocked.
+        // Closing the job's pipe releases the reservation, even while the writes below are blocked.
         threads::spawn(|| {
             thread::sleep(RECORD_END_TIMEOUT);
             job_pipe::close();
@@ -160,7 +164,7 @@ impl DetachedJob {
         let mut is_first_attempt = true;
         // The first failure is written to the log, so the result is not needed.
         let _ = records::retry_saving_end(&end, || {
-            // A *gap* is output that could not be written to the log. Marking it adds a line that says so.
+            // If output has been lost (a *gap*), say so in the log.
             let _ = log::mark_gap();
             let result = self.find_store().and_then(|store| store.end(self.record.id, &end));
             if let (true, Err(error)) = (std::mem::take(&mut is_first_attempt), &result) {

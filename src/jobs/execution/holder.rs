@@ -1,7 +1,8 @@
-//! The holder: a detached process that renews a job's reservation every second until its last process has ended.
+//! The *holder*: a background process that keeps a job's GPUs, CPUs and memory reserved. It starts just before the job,
+//! and renews the reservation every second until the job's last process has ended.
 //!
-//! It also ends the job at its time limit, or on `USR1` or `TERM`, and lets the reservation of idle GPUs *lapse*
-//! (releases them early). If it is killed, its [`Standby`] takes over.
+//! The holder also ends the job at its time limit, or on `USR1` or `TERM`. It lets the reservation of idle GPUs *lapse*
+//! (releases them early). If the holder is killed, its [`Standby`] takes over.
 
 use std::env;
 use std::ffi::OsString;
@@ -57,11 +58,10 @@ pub(super) enum JobKind {
     Login,
 }
 
-/// How a job is run and ended.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct JobTerminationConfig {
     pub kind: JobKind,
-    /// Whether the job's first process is a supervisor, and not the user's shell.
+    /// Whether the job's first process is a *supervisor*, which runs the command for `peermon run`, and not a shell.
     pub is_supervised: bool,
     pub has_terminal: bool,
     /// Time from `TERM` to `KILL`.
@@ -197,8 +197,7 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
         return outcome.send(io::stdout());
     }
 
-    // Renew before the job starts, unless the daemon has not answered yet. That happens only to a job that reserves
-    // nothing, which need not wait for the daemon.
+    // Renew before the job starts. A job that reserves nothing need not wait for a daemon that has not answered.
     if config.daemon.is_some() {
         holder.renew();
     }
@@ -236,7 +235,8 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
     }
 
     if holder.config.daemon.is_none() {
-        // Only a held grant can be released. A leftover `--mem-free` grant delays the next job by a minute.
+        // The daemon has never answered, and releases only a reservation that has been renewed. A leftover `--mem-free`
+        // reservation would delay the next job by a minute.
         holder.renew();
     }
     holder.release();
@@ -337,8 +337,9 @@ impl ReservationHolder {
         }
     }
 
-    /// Renews the reservation, and warns of wrong GPU use. The GPUs lapse once they have been idle for `idle_timeout`
-    /// with no command running in that time. Returns false if the holder has nothing left to do.
+    /// Renews the reservation, and warns of wrong GPU use. Returns false if the holder has nothing left to do.
+    ///
+    /// The GPUs lapse after `idle_timeout` without GPU use and without a running command.
     fn renew_and_check_gpus(&mut self, job: &JobProcesses) -> bool {
         let gpu_idle_time = self.renew();
         if !self.config.ticket.has_gpus() {
@@ -351,8 +352,7 @@ impl ReservationHolder {
         }
 
         let now = clock::now();
-        // The GPUs cannot lapse while a command runs. A supervisor can outlive its command, and reports that end
-        // through the job's pipe.
+        // A supervisor can outlive its command, and reports the command's end through the job's pipe.
         let is_leader_waiting = self.config.leader.is_running() && self.config.control.kind == JobKind::Command;
         if is_leader_waiting && !(self.config.control.is_supervised && job_pipe::has_command_ended()) {
             self.command_last_alive_at = now;

@@ -1,4 +1,7 @@
-//! Writes the log of a detached job. Output that cannot be written leaves a *gap*, which a later line in the log marks.
+//! Writes the log of a detached job. A process writes only one job's log, so the state is global.
+//!
+//! A write error, as on a full disk, does not stop the job. The lost output is a *gap*, which a later line in the log
+//! marks.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Seek, Write};
@@ -55,7 +58,7 @@ pub(crate) fn write_notice(text: &str) {
     write(format!("peermon: {text}\n").as_bytes());
 }
 
-/// Appends to the log, if there is one. A failure does not stop the job, because space may be freed.
+/// Appends to the log, if there is one.
 pub(super) fn write(bytes: &[u8]) {
     let Some(mut log) = file() else { return };
     if let Err(error) = mark_gap().and_then(|()| log.write_all(bytes)) {
@@ -100,8 +103,8 @@ fn sync() -> io::Result<()> {
     Ok(())
 }
 
-/// Syncs the log, and adds any write error to `end`. If there was none and the job has failed, adds instead that its
-/// Kerberos ticket has expired, if it has.
+/// Syncs the log, and adds any write error to the message of `end`. A failed job without such an error gets a remark if
+/// its Kerberos ticket has expired.
 pub(crate) fn finish(end: &mut EndRecord) {
     let _ = sync();
 
@@ -125,8 +128,7 @@ pub(super) fn mark_gap_persistently() {
     let is_removed =
         |error: &io::Error| error.kind() == ErrorKind::StaleNetworkFileHandle && kerberos::describe_expiry().is_none();
     let can_recover = |log: &File| log.metadata().map_or_else(|error| !is_removed(&error), |log| log.is_file());
-    // `retry_write` repeats the closure only after an `Err`. To give up on a log that cannot recover, the closure
-    // therefore turns the error into `Ok`.
+    // `Err` asks for another attempt, and `Ok` gives up or reports success.
     let _ = records::retry_write(|| {
         mark_gap()
             .and_then(|()| sync())

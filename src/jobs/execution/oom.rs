@@ -1,7 +1,8 @@
-//! Decides whether the kernel has killed one of a job's processes for lack of memory.
+//! Lets a job's supervisor tell the user that the kernel has killed one of the job's processes for lack of memory.
 //!
-//! Only the kernel's log names the victim, and users may not read it. They can read the number of kills in their control group, which
-//! other jobs may share. So a kill is attributed to the job if one of its processes dies just as that number rises.
+//! Only the kernel's log names the victim, and users may not read it. They can read the number of kills in their
+//! control group, which other jobs may share. So a kill is attributed to the job if one of its processes dies just as
+//! that number rises.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -68,8 +69,8 @@ impl OomWatch {
 
     /// Reports a kill since the last poll that concerns the job.
     pub fn poll_if_due(&mut self, usage: &UsageMonitor) -> Option<Intervention> {
-        // The supervisor calls this after each event, and after `POLL_INTERVAL` without one. Allowing a poll after half
-        // that time keeps an event shortly before the interval ends from postponing it by a whole interval.
+        // Each event restarts the supervisor's wait of 500 ms. If an event after 490 ms could not poll, the next poll
+        // would come only after 990 ms.
         if clock::now().since(self.polled_at) < POLL_INTERVAL / 2 {
             return None;
         }
@@ -77,9 +78,9 @@ impl OomWatch {
         self.poll(usage)
     }
 
-    /// A new kill is attributed to the job if one of its large processes has just died, or any of its processes is
-    /// dying. Otherwise it is reported as possible if the count is the control group's and the job has had a large
-    /// process.
+    /// A new kill is the job's if one of its large processes has just died, or any of its processes is dying. Otherwise
+    /// the kill is only *possibly* the job's. That is reported if the job has had a large process, and the count is not
+    /// the whole host's.
     fn poll(&mut self, usage: &UsageMonitor) -> Option<Intervention> {
         // Refresh the list before reading the count. In the other order, a process that is killed between the two would
         // leave the list in this poll, but its kill would be counted only in the next.
@@ -99,12 +100,12 @@ impl OomWatch {
         }
     }
 
-    /// Like [`OomWatch::poll_if_due`], when the command has just ended.
+    /// Polls when the command has just ended, and uses its exit status as further evidence.
     pub fn explain_end(&mut self, end: &JobEnd, usage: &UsageMonitor) -> Option<Intervention> {
         let had_just_risen = self.has_just_risen;
         let finding = self.poll(usage);
 
-        // The way in which the command ended is evidence only if a kill was counted in this poll or the previous one.
+        // The status counts only if the number of kills rose in this poll or the previous one.
         if !had_just_risen && !self.has_just_risen {
             return finding;
         }

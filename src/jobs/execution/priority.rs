@@ -1,4 +1,5 @@
-//! Makes a job yield the CPU and memory to the other users of its host.
+//! Makes a job yield the CPU and memory to the other users of its host. The job's supervisor sets the nice value, and
+//! the *score* by which the kernel chooses whom to kill when memory runs out.
 
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
@@ -72,8 +73,7 @@ impl JobPriority {
     pub fn apply_nice(&self, requested: u8) -> io::Result<()> {
         if self.min_nice > 0 {
             setpriority_process(None, getpriority_process(None)?.max(self.min_nice.into()))?;
-            // Only a session leader sets the session's nice value below, so become one. The call fails harmlessly if
-            // this process already leads its session.
+            // Start a session, so that its nice value affects only this job. This fails harmlessly in a session leader.
             let _ = setsid();
         }
 
@@ -99,9 +99,8 @@ impl JobPriority {
     }
 }
 
-/// Unless `kill_jobs_first` decides, a job is the first victim if it is a worker, or if another user is at the console
-/// and the host does not ignore that. Any other job gets the default score, but keeps the inherited one if it shares
-/// its submitter's unit.
+/// Returns the job's score, or `None` to keep the inherited one. By default, workers (`peermon workers`) are killed
+/// first, and so is any job that competes with another user at the console.
 fn choose_oom_score(spec: &JobSpec, settings: &FileSettings) -> Option<i16> {
     let machine = LocalMachine::new(Path::new("/proc"), SystemdSlice::Host);
     let is_worker = matches!(spec.role, JobRole::Worker { .. });
@@ -146,7 +145,7 @@ pub(super) fn set_session_nice(nice: i32) -> io::Result<()> {
 fn replace_oom_score(score: i16) -> io::Result<i16> {
     let previous: i16 = fs::read_to_string(OOM_SCORE_FILE)?.trim().parse().map_err(io::Error::other)?;
     match set_oom_score(score) {
-        // Root may have set a higher score, which is then the minimum.
+        // Only a failure to raise the score is an error. Root may have forbidden lowering it.
         Err(error) if previous < score => Err(error),
         _ => Ok(previous),
     }

@@ -1,9 +1,11 @@
 //! Finds a job's processes, for its supervisor and for its *holder*, the process that renews its reservation.
 //!
-//! The supervisor follows the kernel's lists of children. The holder is not their ancestor, so it takes the processes
-//! that have the job's pipe open, are in the session of the *leader* (the job's first process), or have the *marker*
-//! (the reservation's number) in their environment. No test is enough alone: Python's `subprocess` closes the pipe,
-//! `setsid` leaves the session, and `env -i` drops the marker.
+//! The supervisor is their ancestor, and follows the kernel's lists of children. The holder is not, so it accepts any
+//! of three signs, each of which a process can lose:
+//!
+//! - The process has the job's pipe open, which it inherited. Python's `subprocess` closes the pipe.
+//! - It is in the session of the *leader*, the job's first process. `setsid` leaves the session.
+//! - It has the *marker*, the reservation's number, in its environment. `env -i` drops the marker.
 
 use std::collections::BTreeSet;
 use std::io::Read;
@@ -72,8 +74,8 @@ impl JobProcesses {
         !job_pipe::wait_until_closed(Duration::ZERO) || self.has_process()
     }
 
-    /// Unlike [`Self::is_running`], this ignores a process that has the pipe open but hides its files and environment, as
-    /// `ssh-agent` does.
+    /// Whether a process of the job can be found in `/proc`. One that hides its files and environment, as `ssh-agent`
+    /// does, may keep the pipe open without being found.
     pub fn has_visible_process(&mut self) -> bool {
         self.leader.is_running() || self.has_process() || !self.find_with_descendants(&BTreeSet::new()).is_empty()
     }
@@ -113,7 +115,7 @@ impl JobProcesses {
         let is_leader_pid_reused = ProcessIdentity::from_pid(pid).is_some_and(|process| process != self.leader);
         let session = (!is_leader_pid_reused).then_some(pid.cast_signed());
 
-        // Skip processes that are older than the leader. Also skip a supervisor, whose pid is the session's id.
+        // A supervisor's pid is the session's id.
         processes.filter(move |stat| {
             stat.starttime >= start_time
                 && !(self.is_supervised && Some(stat.pid) == session)

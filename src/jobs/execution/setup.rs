@@ -1,4 +1,4 @@
-//! Everything that the supervisor does before the job's command is running.
+//! Prepares and starts a job's command for the *supervisor*, the process that runs the job on its host.
 //!
 //! It checks the paths, takes over the reservation that the job's *ticket* describes, and connects the streams. It
 //! starts the command when the *caller*, the submitting process, permits it. `spec.version` is the caller's protocol
@@ -42,7 +42,6 @@ use crate::scheduler::dispatch::streak::SweepJob;
 /// later.
 const TIME_LIMIT_FALLBACK_SECONDS: u32 = 3;
 
-/// A job whose command has started.
 pub(super) struct StartedJob {
     pub pid: Pid,
     /// The variables that the job has in addition to the supervisor's.
@@ -61,7 +60,7 @@ pub(super) struct Streams {
     pub output_stream_paths: Vec<PathBuf>,
 }
 
-/// Prepares and starts the job. It does not start if the caller has stopped it in the meantime.
+/// Fails without starting the job if the caller has stopped it in the meantime.
 pub(super) fn start(
     spec: &JobSpec,
     priority: &JobPriority,
@@ -122,9 +121,11 @@ pub(super) fn start(
     Ok(StartedJob { pid: Pid::from_raw(child.id().cast_signed()), variables, streams, recent_job })
 }
 
-/// Declines the job if the user's jobs keep failing here and it has another host to try. Otherwise it adds the job to
-/// this host's recent ones, by which such failures are counted. Only a job with `spec.sweep` can be declined or count
-/// as a failure, but any job's success resets the count.
+/// Keeps a broken host from failing a whole series of jobs (a *sweep*). The host declines a job of a sweep if the
+/// user's jobs keep failing here and the job has another host to try.
+///
+/// An admitted job joins the host's recent jobs. Only a sweep's failures count there, but any job's success resets the
+/// count.
 fn admit(spec: &JobSpec) -> Result<Option<RecentJob>, JobEnd> {
     let Some(ticket) = spec.ticket.as_ref().or(spec.ticket_without_gpus.as_ref()) else { return Ok(None) };
     let jobs = RecentJobs::open(ticket.daemon.host());
@@ -162,8 +163,8 @@ fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
             command.env_remove(name);
         }
     }
-    // A job that is detached or has a file cache uses the supervisor's copy of the Kerberos ticket. A foreground job
-    // keeps any other cache, which can outlast the copy and serve its background processes.
+    // Use the copy of the Kerberos ticket, unless a foreground job has a cache that is not a file. Such a cache can
+    // outlast the copy, and serve the job's background processes.
     if spec.detachment.is_some() || env::var(CACHE_VAR).is_ok_and(|cache| cache.starts_with("FILE:")) {
         command.envs(kerberos::own_cache().map(|cache| (CACHE_VAR, cache)));
     }

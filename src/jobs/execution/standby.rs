@@ -1,5 +1,5 @@
-//! The standby: an idle process that replaces the *holder* of a job's reservation if that is killed. Each of the two
-//! restarts the other.
+//! Keeps a job's reservation if its *holder*, the process that renews it, is killed. An idle *standby* process then
+//! becomes the holder. Each of the two restarts the other.
 
 use std::io::{self, PipeWriter};
 use std::os::fd::AsFd;
@@ -12,7 +12,8 @@ use super::holder::{RENEWAL_INTERVAL, ReservationHolderConfig};
 /// A holder's standby, which ends on drop.
 pub(super) struct Standby {
     process: Child,
-    /// The other end is the standby's standard output. It closes when the holder dies.
+    /// The standby reads this pipe, which closes when the holder dies. It gets the pipe as standard *output*, because
+    /// its input is the pipe by which a holder notices the job's end.
     _holder_pipe: PipeWriter,
 }
 
@@ -38,7 +39,7 @@ impl Drop for Standby {
 pub(crate) fn replace_holder_when_killed() -> io::Result<()> {
     nix::sys::prctl::set_name(c"peermon-standby")?;
     let config = ReservationHolderConfig::from_environment()?;
-    // A holder that crashes at once is restarted only at this interval, and only while the job runs.
+    // Sleep first, so that a holder that keeps crashing is not restarted in a tight loop.
     thread::sleep(RENEWAL_INTERVAL);
     if !config.job_processes().is_running() {
         return Ok(());

@@ -1,5 +1,5 @@
-//! Runs one job on the target host: relays its streams, and ends its processes if the *caller* (the submitting process)
-//! asks or disappears.
+//! The *supervisor* runs one job on the target host. It relays the job's streams, and ends the job if the *caller* (the
+//! submitting process) asks or disappears. A detached job needs no caller, and writes to a log.
 //!
 //! A job can outlast its command. After a success, an ordinary job without a terminal stays open until its output
 //! closes, as under ssh. A separate process, the *holder*, renews the reservation, and signals the time limit and idle
@@ -76,7 +76,6 @@ const GPU_RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The first signal that this process has received.
 static RECEIVED_SIGNAL: OnceLock<Signal> = OnceLock::new();
 
-/// Reads a job from standard input and supervises it.
 pub(crate) fn supervise() -> io::Result<()> {
     writeln!(io::stdout(), "{SUPERVISOR_BANNER}")?;
     let spec: JobSpec = frames::read(io::stdin().lock())?;
@@ -174,8 +173,7 @@ pub(crate) fn supervise() -> io::Result<()> {
     }
     supervisor.descendants.stop_cleanup_watchdog();
 
-    // A job that ends because its GPUs are idle leaves its processes running. If they still have its output open, that
-    // output needs a new reader.
+    // An idle timeout leaves the job's processes running, so their output needs a new reader.
     let is_output_in_use = supervisor.idle_output_limit.is_some() && supervisor.open_output_count > 0;
     match detached_job.zip(supervisor.end.as_ref()) {
         Some((job, end)) => {
@@ -233,6 +231,8 @@ fn build_retire_command(command_line: &OsStr, variables: Vec<(OsString, OsString
     shell
 }
 
+/// A success normally goes from `Running` straight to `Done`. If processes must be ended, the job passes through
+/// `Stopping`, possibly after `Failed` or `Retiring`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum JobPhase {
     /// The command is running, or has ended and left processes that still write to its output.
@@ -279,10 +279,11 @@ struct Supervisor {
     /// When the last frame from the caller arrived; `None` once it is gone.
     last_caller_frame_time: Option<Timestamp>,
     open_output_count: u8,
+    /// Set once the command itself has exited.
     end: Option<JobEnd>,
     has_reached_time_limit: bool,
     phase: JobPhase,
-    /// The thread that sends the latest report.
+    /// The latest thread of `write_in_order`.
     last_send_thread: Option<JoinHandle<()>>,
     /// The store that has the record of a detached job.
     store: Option<JobStore>,
@@ -316,7 +317,7 @@ impl Supervisor {
         if self.has_reached_time_limit && self.spec.version >= 2 {
             self.end = Some(JobEnd::TimeLimit);
         }
-        // Report root's cancellation as a failure, so that the caller also ends the job on its other hosts.
+        // Root cancels a job only on this host. Report a failure, so that the caller ends the job on its other hosts.
         if self.intervention == Some(Intervention::Administrator) && self.end == Some(JobEnd::Exited(0)) {
             self.end = Some(JobEnd::Exited(128 + SIGTERM));
         }
@@ -364,10 +365,8 @@ impl Supervisor {
             || self.descendants.were_all_signalled()
     }
 
-    /// Moves to the next phase if it is due.
     fn advance_phase(&mut self, now: Timestamp) {
         match self.phase {
-            // `self.end` is set once the command itself has exited.
             JobPhase::Failed { .. } if self.open_output_count == 0 && self.has_retries_left() => {
                 self.stop_processes(ProcessScope::All, Signal::SIGTERM);
             }
@@ -469,8 +468,7 @@ impl Supervisor {
             job_pipe::await_gpu_release(GPU_RELEASE_TIMEOUT);
         }
 
-        // Only a rank sends its usage, because the caller adds up the ranks' usage for the record of a detached job on
-        // several hosts. The supervisor of a detached job on one host records the usage itself.
+        // Only a rank sends its usage, which the caller adds up. A detached job on one host records its own.
         let is_rank = matches!(self.spec.role, JobRole::Rank { .. });
         if let Some(usage) = self.job_report()
             && is_rank
@@ -546,8 +544,8 @@ impl Supervisor {
         }
     }
 
-    /// Handles a reaped child. If the command has ended by itself, the other processes of a worker or a failed rank are
-    /// stopped at once. A failed job on one host first gets a second for its output to close.
+    /// If the command has ended by itself, the other processes of a worker or a failed rank are stopped at once. A
+    /// failed job on one host first gets a second for its output to close.
     fn handle_exit(&mut self, child: Pid, end: JobEnd) {
         if matches!(self.phase, JobPhase::Retiring { pid, .. } if pid == child) {
             if let JobEnd::Exited(code @ 1..) = end {

@@ -57,7 +57,6 @@ impl TakeoverError {
     }
 }
 
-/// A daemon that has answered the first hold request.
 struct InitialHoldResult {
     daemon: DaemonAddress,
     reply: HoldReply,
@@ -66,8 +65,8 @@ struct InitialHoldResult {
     gpu_ids: Vec<GpuId>,
 }
 
-/// Holds the reservation for this process and its descendants, and restricts `command` to its GPUs. `wait_before_retry`
-/// sleeps between attempts, and returns false to give up. Returns the job's time limit in seconds.
+/// Keeps the reservation until this process and its descendants have ended, and restricts `command` to its GPUs.
+/// Returns the job's time limit in seconds. `wait_before_retry` sleeps between attempts, and returns false to give up.
 pub(super) fn take_over_reservation(
     mut ticket: ReservationTicket,
     control: JobTerminationConfig,
@@ -115,7 +114,8 @@ pub(super) fn take_over_reservation(
     Ok(time_limit_seconds)
 }
 
-/// Tries to register the job and limit its time. The job starts in any case.
+/// A job that reserves nothing still needs a holder, for `peermon jobs` and its time limit. It starts even if that
+/// fails.
 fn hold_without_resources(
     mut ticket: ReservationTicket,
     control: JobTerminationConfig,

@@ -1,12 +1,12 @@
-//! Stores a copy of a Kerberos ticket where NFS finds it after the user has logged out.
+//! Stores a copy of a Kerberos ticket, so that jobs can still use an NFS home after a logout has deleted the original.
 //!
 //! The ticket is in `/dev/shm/NAME/tkt`. rpc.gssd, which authenticates NFS, ignores `KRB5CCNAME` and searches `/tmp`
 //! for the user's `krb5cc*`. It skips symbolic links there, but opens a directory as a `DIR:` cache. So `/tmp/NAME/tkt`
 //! links to the ticket, which never reaches that disk.
 //!
-//! rpc.gssd opens its chosen cache with the type of the last one that it examined, even an expired one (nfs-utils 2.6.2
-//! and 2.8.3). A login's file cache and our directory can therefore make each other unusable. rpc.gssd then searches
-//! `/run/user/UID`, so a second link is made there.
+//! A second link in `/run/user/UID` works around a fault of rpc.gssd (nfs-utils 2.6.2 and 2.8.3). It opens the cache
+//! that it has chosen with the type (`FILE:` or `DIR:`) of the last one that it examined, even an expired one. If a
+//! login's file is in `/tmp` too, both caches can therefore fail. rpc.gssd then searches `/run/user/UID`.
 
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt, symlink};
@@ -90,17 +90,16 @@ impl TicketCopy {
     pub(super) fn update_links(&self, has_expired: bool) {
         let runtime_directory = runtime_directory();
 
-        // Remove the link in /tmp if the copy has expired and the user seems logged in, because it could make that
-        // login's cache unusable. A login has a file cache there and a runtime directory; a cache alone may be a
-        // leftover. Otherwise keep the link, because the job may run `kinit`.
+        // An expired copy normally keeps its link, because the job may run `kinit`. The link goes while the user is
+        // logged in, because it could make that login's cache unusable. A file cache alone may be a leftover, so a
+        // login must have a runtime directory too.
         if has_expired && is_own_directory(Path::new(&runtime_directory)) && has_file_cache(LINK_DIRECTORY) {
             self.remove_directory(LINK_DIRECTORY);
         } else {
             let _ = self.create_link(LINK_DIRECTORY);
         }
 
-        // Keep the second link only while the copy is valid and no login has a file cache in the runtime directory,
-        // because the link could hide such a cache.
+        // The second link could hide a login's file cache in the runtime directory.
         if has_expired || has_file_cache(&runtime_directory) {
             self.remove_directory(&runtime_directory);
         } else {

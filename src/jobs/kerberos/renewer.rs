@@ -1,5 +1,7 @@
-//! The process that renews a copy of a Kerberos ticket, with which jobs reach an NFS home after the user logs out. It
-//! destroys the copy when the *owner*, the process for which the copy was made, has ended in any way.
+//! Keeps a Kerberos ticket valid, so that jobs can reach an NFS home after their user has logged out.
+//!
+//! A logout can delete the user's ticket, so a process that queues or runs jobs (the *owner*) has a copy. This
+//! background process renews the copy, and destroys it when the owner has ended.
 
 use std::os::unix::process::CommandExt;
 use std::process::{self, Command, Stdio};
@@ -34,8 +36,7 @@ pub(super) fn start(copy: &TicketCopy, owner: &HostProcess, original: &KerberosT
 
     let mut command = Command::new("/proc/self/exe");
     command.arg0("peermon");
-    // If the copy is for another process, that process may outlive this login, so the renewer must survive the logout
-    // too.
+    // Another process may outlive this login, so its renewer must too.
     if owner.pid.cast_unsigned() != process::id() {
         command = logind::command_surviving_logout(&executable::installed_path()?)
             .ok_or_else(|| io::Error::other("this host ends your processes at logout"))?;
@@ -47,7 +48,6 @@ pub(super) fn start(copy: &TicketCopy, owner: &HostProcess, original: &KerberosT
     background::set_background_process_env(&mut command).spawn().map(drop)
 }
 
-/// Runs until the owner has ended.
 pub(crate) fn run() -> io::Result<()> {
     background::close_inherited_files();
     nix::sys::prctl::set_name(c"peermon-renew")?;
@@ -79,8 +79,8 @@ pub(crate) fn run() -> io::Result<()> {
             next_check = now + check_interval(expires_at, now);
         }
 
-        // NFS finds the copy through links. Links to an expired copy may have to go, because they could hide a login's
-        // ticket. A deleted copy has no version (inode number), and counts as expired.
+        // NFS finds the copy through symbolic links, which could hide a login's valid ticket once the copy has expired.
+        // The *version* is the copy's inode number, so a deleted copy has none.
         copy.update_links(checked_version.is_none() || expires_at.is_some_and(|time| time <= now));
     }
 }

@@ -1,4 +1,4 @@
-//! Measures the memory and CPU time of all of a job's processes while it runs.
+//! Measures the memory and CPU time of a running job, for `peermon jobs` and to warn if it exceeds its reservation.
 //!
 //! This has its own thread, because reading a process's memory map can block.
 
@@ -88,20 +88,18 @@ impl UsageMonitor {
             || !sample::large_processes(&self.tree.running_processes()).is_empty()
     }
 
-    /// Samples the job in rounds. The cheap and the costly work are paced separately, each by its own CPU time.
+    /// Samples the job in rounds, and pauses so that sampling takes little CPU time.
     ///
-    /// Every round reads the cheap counters, and then sleeps for 1,000 times the CPU time that this took, but at least
-    /// a second. A reading of 3 ms is followed by a sleep of 3 s.
+    /// Each round reads the kernel's cheap counters. It then sleeps 1,000 times as long as that took, but at least a
+    /// second: a reading of 3 ms is followed by a sleep of 3 s.
     ///
-    /// A round also measures the memory, which is costly, if the pause that `Pace` sets has passed since the last
-    /// measurement. Measuring lengthens only that pause and not the sleep, so that the counters are still read often.
+    /// Measuring the memory is costly, so `Pace` decides which rounds do it. That cost does not lengthen the sleep.
     fn keep_sampling(&self, ticket: Option<&ReservationTicket>) {
         let mut excess = ExcessCheck::new(self.reserved, clock::now());
         thread::sleep(SAMPLE_INTERVAL_MIN);
         // If the file fails, `jobs` shows no memory until the job has ended.
         let file = ticket.and_then(|ticket| MemoryFile::create(ticket.job_id()).ok());
-        // The part of this thread's CPU time that is already accounted for: by the initial allowance, by an earlier
-        // sleep, or by `Pace`, which spaces the memory measurements. Only the rest lengthens the next sleep.
+        // The CPU time that must not lengthen the next sleep: the allowance, earlier rounds and memory measurements.
         let mut paid_cpu_time = INITIAL_CPU_ALLOWANCE;
         let mut pace = Pace::default();
         let mut measured_at = clock::now();

@@ -1,4 +1,4 @@
-//! One measurement of a job's processes.
+//! Reads the CPU time and memory of a job's processes from `/proc`, for the thread that monitors the job.
 
 use std::cmp::Reverse;
 use std::fs;
@@ -11,14 +11,15 @@ use super::pace::Counters;
 use crate::jobs::execution::descendants::reaped_usage;
 use crate::os::sysconf;
 
-/// A process of this size is watched as a likely victim of an out-of-memory kill. Smaller ones, such as a script's
-/// commands, end all the time and are rarely killed.
+/// The death of a process of this size may be an out-of-memory kill. Smaller ones, such as a script's commands, end all
+/// the time and are rarely killed.
 pub(super) const LARGE_PROCESS_BYTES: u64 = 64 << 20;
 
-/// Limits the watched processes. The kernel kills the largest first.
+/// Only the largest processes are polled for such a death, because the kernel kills those first.
 const LARGE_PROCESSES_MAX: usize = 32;
 
 pub(super) struct Sample {
+    /// Cheap signs that the memory has changed and should be measured again.
     pub counters: Counters,
     /// Since the job's start, including the processes that have ended.
     pub cpu_time: Duration,
