@@ -1,4 +1,5 @@
-//! Finds, on the target host, the daemon that the caller chose. One machine can run the daemons of several networks.
+//! Finds the right daemon on a job's host, which may run the daemons of several networks. The *caller*, which submits
+//! the job, sends the host id that it saw, and only the daemon with that id is accepted.
 
 use std::iter;
 use std::path::Path;
@@ -10,7 +11,6 @@ use crate::config::Environment;
 use crate::model::{HostView, NodeId};
 use crate::os::net::shared_socket;
 
-/// Identifies a host's daemon.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DaemonLocator {
     host: u64,
@@ -56,9 +56,8 @@ impl DaemonLocator {
             return self.verify_shared_daemon(connect(DaemonSelector::At(DaemonLocation::Socket(socket))));
         }
 
-        // Take the first daemon that has the chosen host's id. Try the caller's port (or the default), then the daemon
-        // configured here, and then the other local sockets. If none matches, `error` blames another user only if the
-        // caller used a port and its listener here is untrusted.
+        // Try the caller's port (or the default), then the daemon configured here, and then the other local sockets.
+        // `error` is returned only if none of them matches.
         let port = self.port.as_ref().and_then(|port| port.parse().ok()).unwrap_or(Port::CLIENT);
         let (port_client, error) = match connect(DaemonSelector::OfPort(port)) {
             Err(ClientError::Untrusted(_)) if self.port.is_some() => (None, FindDaemonError::OtherUser),
@@ -71,7 +70,8 @@ impl DaemonLocator {
         clients.find_map(|client| self.accept_if_target_daemon(client).ok().flatten()).ok_or(error)
     }
 
-    /// The socket's name identifies the network's owner, so the user need not have joined on this host too.
+    /// A shared network's socket is named after the user who runs it, so no local settings are needed to find or trust
+    /// it.
     fn verify_shared_daemon(&self, client: Result<Client, ClientError>) -> Result<(Client, HostView), FindDaemonError> {
         match client.and_then(|client| self.accept_if_target_daemon(client)) {
             Ok(Some(found)) => Ok(found),
@@ -82,7 +82,6 @@ impl DaemonLocator {
         }
     }
 
-    /// Returns `None` if `client` is connected to another daemon.
     fn accept_if_target_daemon(&self, mut client: Client) -> Result<Option<(Client, HostView)>, ClientError> {
         let table = client.hosts()?;
         let local_host = table.hosts.into_iter().find(|host| host.id == table.own && host.id == self.host());

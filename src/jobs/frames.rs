@@ -26,8 +26,8 @@ use crate::scheduler::dispatch::streak::{Blame, SweepJob};
 /// The supervisor's first line. Anything before it comes from the user's shell startup files.
 pub(super) const SUPERVISOR_BANNER: &str = "peermon-supervisor-1";
 
-/// The version of this build's frames. Version 1 has neither [`JobSpec::version`] nor [`SupervisorMessage::Version`], and each side
-/// sends later additions only to a peer that has announced them.
+/// The version of this build's frames. Each side announces its version, and is sent only the kinds of message that it
+/// knows. A peer that announces none has version 1.
 pub(crate) const PROTOCOL_VERSION: u8 = 3;
 
 /// The exit code of a job that reached its time limit, as with timeout(1).
@@ -75,7 +75,7 @@ pub(crate) struct JobSpec {
     /// The daemon to ask for the reserved GPUs, which are then hidden from the job.
     #[serde(default)]
     pub hide_reserved_gpus: Option<DaemonLocator>,
-    /// The ticket of a job without GPUs. In [`JobSpec::ticket`] it would make a version 1 supervisor fail.
+    /// The reservation of a job without GPUs. A version 1 supervisor would fail on it in [`JobSpec::ticket`].
     #[serde(default)]
     pub ticket_without_gpus: Option<ReservationTicket>,
     /// Sent only to a supervisor of [`super::caller::bootstrap::DETACH_PROTOCOL_VERSION`].
@@ -98,7 +98,8 @@ pub(crate) struct JobSpec {
 /// What a supervisor does for `run --detach`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Detachment {
-    /// Start nothing. Report exit status 0 if the job could start here. With a log, it must also be able to detach and write it.
+    /// Only test the job, and report exit status 0 if it could start here. With a `log`, also test that the supervisor
+    /// could detach and write that file.
     Check { log: Option<OsString> },
     /// Keep the job once it has started. `store` is the path of the caller's records, and `host` the name of the chosen host.
     Job { record: Box<JobRecord>, store: OsString, host: Option<HostName> },

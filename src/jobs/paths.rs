@@ -1,4 +1,5 @@
-//! Checks a job's directory, program, interpreter and log without starting it.
+//! Checks a job's directory, program, interpreter and log without starting it, so that a mistake is reported early and
+//! precisely. The check runs on the job's host before the start, and also when a detached job is submitted.
 
 use std::env;
 use std::ffi::{OsStr, OsString};
@@ -90,8 +91,8 @@ pub(super) fn find_executable(spec: &JobSpec, program: &OsStr) -> Result<Option<
         None => return Ok(None),
     };
 
-    // If no directory has an executable, a `fault` of a file system is reported first, because it may have hidden the
-    // program. Otherwise `end` says whether a file of that name exists at all.
+    // If no executable is found, a file system's `fault` is reported in preference to `end`, because it may have hidden
+    // the program.
     let mut end = JobEnd::NotFound;
     let mut fault = None;
     for path in directories.iter().map(|directory| Path::new(&spec.directory).join(directory).join(program)) {
@@ -111,8 +112,8 @@ pub(super) fn find_executable(spec: &JobSpec, program: &OsStr) -> Result<Option<
     Err(fault.unwrap_or(end))
 }
 
-/// The words to put before the job's command so that a shell starts it, if it is an exported bash function or a script
-/// without `#!`. Otherwise there are none. The shell receives the program as `$0` and its arguments as `$@`.
+/// The words that make a shell start the job's command, or none if the kernel can execute it. The kernel cannot execute
+/// an exported bash function, or a script without `#!`.
 pub(super) fn shell_wrapper(spec: &JobSpec) -> &'static [&'static str] {
     let Some(program) = spec.command.first() else { return &[] };
     if is_shell_function(spec, program) {

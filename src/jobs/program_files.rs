@@ -1,7 +1,7 @@
 //! Notices that a command would run other code on the job's host than on the submitting host.
 //!
-//! The caller describes the programs and the script that the command line names, with their `#!` interpreters. The
-//! supervisor looks up the same names and compares.
+//! For example, `python` may be another version there. The submitting process describes the files that the command line
+//! names. The job's host looks up the same names, and warns of differences.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
@@ -119,7 +119,7 @@ impl ProgramFile {
     }
 }
 
-/// Describes the files that the command would run on this host.
+/// Describes the command's programs, then their `#!` interpreters, and then its first script argument.
 pub(super) fn describe(spec: &JobSpec) -> Vec<ProgramFile> {
     let commands = split_commands(&spec.command);
     let mut files: Vec<ProgramFile> = commands.iter().flat_map(|words| find_programs(spec, words)).collect();
@@ -188,7 +188,8 @@ fn split_commands(arguments: &[OsString]) -> Vec<Vec<&OsStr>> {
     commands
 }
 
-/// Whether `arguments` end like `sh -c` or `bash -l -ec`, and that shell runs on the host and not in a container.
+/// Whether the next argument is a command for a shell on this host. That is true after `bash -l -ec` or `nice sh -c`,
+/// but not after `docker run IMAGE sh -c`.
 fn expects_shell_command(arguments: &[OsString]) -> bool {
     let [program, .., option] = arguments else { return false };
     // The last word that is no option must be the shell. In `bash -o pipefail -c`, `pipefail` belongs to an option.

@@ -1,4 +1,4 @@
-//! Follows a job with `--retries` from one attempt to the next.
+//! Lets job commands such as `wait` follow a job with `--retries` from one attempt to the next.
 //!
 //! Each attempt is a job with its own id. After a failure, the *runner*, the process that serves the user's queue,
 //! decides whether to submit another.
@@ -56,8 +56,8 @@ impl<'a> AttemptWatcher<'a> {
 
     /// Reports an end other than success. Returns `None` while the attempt has ended but awaits that decision.
     pub fn progress(&mut self, watcher: &mut JobWatcher) -> Result<Option<JobProgress>, Failure> {
-        // Read this before the job's progress. The runner decides only after the real end, which may replace a presumed
-        // `lost`.
+        // Read this first. Otherwise the real end could replace a presumed `lost`, and the runner decide, between the
+        // two reads. The outdated `lost` would then be returned as final.
         let may_be_retried = self.store.may_be_retried(self.record);
         let progress = watcher.progress(self.record.id)?;
         let JobProgress::Ended(_, end) = &progress else { return Ok(Some(progress)) };

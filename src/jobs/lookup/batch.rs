@@ -1,12 +1,11 @@
-//! Divides the jobs of each name into *batches*, so that a reused name can select only the user's latest jobs.
+//! Divides the jobs of each name into *batches*, so that `wait train` can mean only the latest jobs named `train`.
 //!
-//! A batch is *settled* once all its jobs have ended and the user has seen all its failures. It ends when the user sees
-//! one of its results at or after that time, and the next job starts a new batch. For example, a job fails at 10:00,
-//! and `peermon jobs` shows that at 10:30. Another job of that name joins the batch if it is submitted at 10:20, but
-//! starts a new one at 10:40.
+//! A job starts a new batch if the user has already seen how the previous batch ended. For example, a job fails at
+//! 10:00, and `peermon jobs` shows that at 10:30. Another job of that name joins the batch if it is submitted at 10:20,
+//! but starts a new one at 10:40. A rerun joins the batch of its original.
 //!
-//! A rerun joins the batch of its original. The records determine all this, so no batch is stored. A record without a
-//! *store time*, the file system's time of submission, comes from an earlier release.
+//! The records determine all this, so no batch is stored. A record without a *store time*, the file system's time of
+//! submission, comes from an earlier release.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,7 +21,6 @@ const LOOP_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The time of an event that has not happened.
 const NEVER: Duration = Duration::MAX;
 
-/// The order in which jobs were submitted.
 pub(super) fn submission_order(record: &JobRecord) -> (Duration, Option<u64>, JobId) {
     (submission_time(record), record.submission.as_ref().map(|details| details.at_micros), record.id)
 }
@@ -50,15 +48,14 @@ fn earlier_jobs_of_one_name(store: &JobStore, mut jobs: Vec<&StoredJob>) -> BTre
     let mut batch = Batch::default();
     let mut previous = None;
     for job @ StoredJob { record, .. } in jobs {
-        // A rerun joins its original, in the current batch or an earlier one. Any other job may start a new batch.
         match record.rerun_of() {
             Some(original) if batch.ids.contains(&original) => {
                 batch.ids.insert(record.id);
             }
             Some(original) if earlier_jobs.contains(&original) => {
                 earlier_jobs.insert(record.id);
-                // The rerun belongs to an earlier batch, so commands that select by name would not show its result. The
-                // current batch therefore does not wait for it, unless an earlier release submitted it.
+                // Selecting by name would not show this rerun's result, so the current batch does not wait for it. The
+                // reruns of earlier releases are an exception.
                 if record.store_time().is_some() {
                     continue;
                 }
@@ -80,7 +77,7 @@ fn earlier_jobs_of_one_name(store: &JobStore, mut jobs: Vec<&StoredJob>) -> BTre
 #[derive(Default)]
 struct Batch {
     ids: BTreeSet<JobId>,
-    /// When all jobs had ended and all failures had been seen.
+    /// When the batch became *settled*: all its jobs had ended, and the user had seen all its failures.
     settled_at: Duration,
     /// When the user saw each result.
     seen_times: BTreeSet<Duration>,

@@ -1,4 +1,4 @@
-//! Delivers cancellations to hosts that did not answer, from a process that outlives the user's command.
+//! Keeps trying to cancel jobs whose hosts did not answer `peermon cancel`, in a process that outlives that command.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Stdio;
@@ -54,8 +54,8 @@ pub(crate) fn run(ids: &[String], client: &ClientArgs, console: &Console) -> Res
     let session = JobSession::open(client, console)?;
     let started = clock::now();
 
-    // Lock each job, and skip those that another process has locked. If locking fails, as on a file system without
-    // locks, keep the job anyway: several processes may then deliver one request, which is harmless.
+    // `?` skips a job that another process has locked. `ok()` keeps a job that cannot be locked, as on a file system
+    // without locks, because delivering a request twice is harmless.
     let lock = |id: JobId| Some((id, session.store.lock_cancel_request(id).transpose()?.ok()));
     let mut locks: BTreeMap<_, _> = ids.iter().flat_map(|id| id.parse()).filter_map(lock).collect();
 

@@ -10,8 +10,9 @@ use crate::os::shell;
 /// For more jobs, a warning gives the command that lists them.
 const LISTED_IDS_MAX: usize = 20;
 
-/// Warns of failures in *earlier batches*. If a job named `train` fails, and the user sees that and submits another
-/// `train`, then `wait train` selects only the second. `words` are the command's JOB arguments.
+/// Warns of failures that a reused name leaves out. For example, a job named `train` fails, and the user sees that and
+/// submits another `train`. `wait train` then selects only the second, and the first is in an *earlier batch*. `words`
+/// are the command's JOB arguments.
 pub(super) fn warn_of_earlier_failures(session: &JobSession, ids: &[JobId], words: &[String]) {
     let remedy = match ids.len() {
         0 => return,
@@ -56,7 +57,6 @@ pub(crate) fn warn_of_unconfirmed_jobs(session: &JobSession, jobs: &[Job]) -> Ve
     ids
 }
 
-/// Formats ids as the arguments of a command.
 pub(crate) fn join_ids(ids: &[JobId]) -> String {
     ids.iter().map(JobId::to_string).collect::<Vec<_>>().join(" ")
 }

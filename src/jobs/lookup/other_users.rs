@@ -1,4 +1,5 @@
-//! Lets root select other users' jobs, but only by a whole id and only on this host.
+//! Lets root give another user's job to `peermon jobs` or `peermon cancel`. Root must give the whole id, and the job
+//! must have a process on this host.
 
 use super::session::{JobSession, JobSnapshot};
 use crate::model::job::JobId;
@@ -12,6 +13,7 @@ pub(crate) fn select(session: &JobSession, words: &[String]) -> Option<(JobSnaps
     }
 
     let parse = |word: &String| word.trim().parse::<JobId>().ok();
+    // An id with a record here is root's own job.
     let ids: Vec<JobId> = words.iter().filter_map(parse).filter(|id| !session.store.dir(*id).exists()).collect();
     if ids.is_empty() {
         return None;
@@ -26,6 +28,7 @@ pub(crate) fn select(session: &JobSession, words: &[String]) -> Option<(JobSnaps
     }
 
     let remaining = words.iter().filter(|word| jobs.iter().all(|job| Some(job.id) != parse(word))).cloned().collect();
+    // Omit the notice about hidden user names, which concerns the whole list.
     snapshot.list.hides_names = false;
     Some((snapshot, remaining))
 }

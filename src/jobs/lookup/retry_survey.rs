@@ -1,12 +1,11 @@
-//! `peermon hold survey`: tells the process that serves the user's queue which attempts of jobs with `--retries` have
-//! stopped, so that none is retried while it still runs.
+//! Finds out which jobs with `--retries` have really stopped, so that none is retried while it still runs. The user's
+//! queue runs this as `peermon hold survey`.
 //!
-//! A record can say that an attempt has ended while its processes still run, as when its supervisor was killed. The
-//! attempt has *stopped* if no daemon lists it, and either its only supervisor saw the command end, or each of its
-//! hosts finds no process of it.
+//! A recorded end is not enough, because processes can outlive their *supervisor*, the peermon process that runs the
+//! job on each host. An ended job has *stopped* if no daemon lists it, and one of these holds:
 //!
-//! An attempt whose record still says that it runs is checked if its *owner*, the process that records the end, may be
-//! gone. Any end that this finds goes into the record, and a later survey decides whether it has stopped.
+//! - It had one host, whose supervisor saw the command end.
+//! - Each of its hosts finds no process of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,6 +32,8 @@ pub(crate) fn run(ids: &[String], client: &ClientArgs, console: &Console) -> Res
     for StoredJob { record, progress } in &snapshot.stored {
         let id = record.id;
         match progress {
+            // The *owner*, which should record the end, may have died. If so, the check records an end, and a later
+            // survey decides whether the job has stopped.
             JobProgress::Started(start) if may_owner_have_ended(&snapshot, id, start) => {
                 let place = snapshot.owner_process_location(record, start);
                 requests.entry(place).or_default().push(TargetJob::started(id, &start.owner));
@@ -54,7 +55,7 @@ pub(crate) fn run(ids: &[String], client: &ClientArgs, console: &Console) -> Res
         }
     }
 
-    // `Gone` means that the host has no process of the job. Any reply but `Gone` or `Ended` is inconclusive, which
+    // `Gone` means that the host has no process of the job. `Ended` answers a check of the owner. Any other reply
     // delays the job's next survey.
     for ActionReply { id, outcome, .. } in session.perform_job_action(Action::Check, requests, &snapshot, false) {
         if outcome != Ok(Outcome::Gone) {

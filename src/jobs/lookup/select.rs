@@ -51,7 +51,6 @@ pub(crate) struct Selection {
     pub unseen_failures: Vec<JobId>,
 }
 
-/// One of the user's jobs.
 #[derive(Clone, Copy)]
 pub(crate) struct JobCandidate<'a> {
     pub id: JobId,
@@ -128,7 +127,8 @@ pub(crate) fn is_unfinished(store: &JobStore, snapshot: &JobSnapshot, job: &Stor
         || store.next_attempt(&job.record).is_some()
 }
 
-/// Resolves `words`, or selects the recent jobs in `scope` if there are none. [`Selection::narrow`] applies the states of `filter`.
+/// Selects the jobs that `words` name or, without words, the recent jobs in `scope`. The caller applies the states of
+/// `filter` afterwards, with [`Selection::narrow`].
 pub(crate) fn select(
     session: &JobSession,
     words: &[String],
@@ -137,13 +137,13 @@ pub(crate) fn select(
 ) -> Result<Selection, Failure> {
     let mut snapshot = take_snapshot(session, words)?;
     let candidates = candidates(&session.store, &snapshot);
-    // The filter for failed jobs always means the latest batch. Earlier failures get a warning below.
+    // `--failed` always means the latest batch.
     let scope = if filter.failed { Scope::LatestBatch } else { scope };
 
     let mut ids = Vec::new();
     let mut explicit_ids = BTreeSet::new();
     let mut failures = Vec::new();
-    // The jobs that match, in any scope.
+    // Unlike `ids`, this includes matches outside the scope, so that their failures can get a warning.
     let mut matches: Vec<&JobCandidate> = Vec::new();
     if words.is_empty() {
         // An old job may still have left processes to cancel.
@@ -178,7 +178,6 @@ pub(crate) fn select(
         ids.retain(|id| !explicit_ids.contains(id) || session.store.read_rerun(*id).is_none());
     }
 
-    // Warn of the matching failures that the scope leaves out.
     if scope == Scope::LatestBatch {
         matches.retain(|job| !job.has_been_rerun && !selected_ids.contains(&job.id));
         let failed_ids: Vec<_> = failures_among(&matches, &snapshot, filter).iter().map(|job| job.record.id).collect();
@@ -210,7 +209,6 @@ pub(crate) fn select(
     Ok(Selection { snapshot, ids, explicit_ids, failures, is_incomplete, unseen_failures })
 }
 
-/// Those of `jobs` that have failed and pass `filter`.
 fn failures_among<'a>(jobs: &[&JobCandidate], snapshot: &'a JobSnapshot, filter: &StateFilter) -> Vec<&'a StoredJob> {
     let ids: BTreeSet<JobId> = jobs.iter().map(|job| job.id).collect();
     let failed_jobs = snapshot.stored.iter().filter(|job| match &job.progress {
@@ -325,8 +323,8 @@ fn find_jobs(word: &str, candidates: &[JobCandidate], scope: Scope) -> Result<Ma
 
 /// The jobs with this name or, if there is none, those that match it as a pattern.
 ///
-/// `train` selects the jobs named like `train lr=0.1` instead, if one of them is later than every job named exactly
-/// `train`, and all of the latter have finished.
+/// `train` can also mean a sweep with names like `train lr=0.1`. The sweep wins if all jobs named exactly `train` have
+/// finished, and one of the sweep's jobs is later than all of them.
 fn find_by_name<'a>(word: &str, candidates: &'a [JobCandidate<'a>]) -> Vec<&'a JobCandidate<'a>> {
     let matches: Vec<_> = candidates.iter().filter(|job| !word.is_empty() && job.name.trim() == word).collect();
     if matches.is_empty()

@@ -1,8 +1,8 @@
-//! Gives the job commands a snapshot of the daemon's list and the user's records, and decides whether they reach a job
-//! locally or over ssh.
+//! Gives `jobs`, `logs`, `cancel`, `wait` and `rerun` access to the user's jobs. It reads the daemon's list of jobs and
+//! the user's job records, and reaches each job either locally or over ssh.
 //!
-//! The *owner* of a detached job is the process that writes its log and its end: the supervisor on the job's host or,
-//! for several hosts, a *coordinator* on the submitting host. *Clones* are machines with the same kernel host name.
+//! A detached job is reached where its *owner* runs, the process that writes its log and records its end. The owner is
+//! the *supervisor* on the job's host. For a job on several hosts it is a *coordinator* on the submitting host.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,17 +28,16 @@ use crate::model::job_list::JobScope;
 use crate::model::{HostName, HostView};
 use crate::os::kerberos;
 
-/// What a job command works with.
 pub(crate) struct JobSession<'a> {
     pub console: &'a Console,
     pub settings: LoadedSettings,
     pub store: JobStore,
     pub daemon: DaemonSelector,
     pub client_args: ClientArgs,
-    /// Refused logins are not repeated, because a host may lock the account.
+    /// The refused logins for checking or cancelling jobs. They are not repeated, because a host may lock the account.
     cached_login_failures: RefCell<BTreeMap<JobLocation, RemoteError>>,
-    /// The failed logins for reading logs. They are kept apart, because these may prompt where a status check could
-    /// not.
+    /// The failed logins for reading logs. Such a login may ask for a password, so it is tried even after a refused
+    /// check.
     failed_log_logins: RefCell<BTreeMap<JobLocation, RemoteError>>,
 }
 
@@ -60,7 +59,6 @@ pub(crate) enum JobLocation {
     Remote { host: String, ssh: SshArgs },
 }
 
-/// What a host said about one job.
 pub(crate) struct ActionReply {
     pub id: JobId,
     pub place: JobLocation,
@@ -268,8 +266,8 @@ impl JobSnapshot {
     pub fn host(&self, name: &str) -> Option<&HostView> {
         let HostTable { hosts, own, .. } = self.table.as_ref()?;
         let short = name.split('.').next().unwrap_or(name);
-        // Prefer the best state, because a host that has changed its address appears twice for a while. On a tie,
-        // prefer a clone to this host, since only the clone needs a login.
+        // Prefer the best state, because a host that has changed its address appears twice for a while. If this host
+        // ties with another of the same name, prefer the other, because only that one needs a login.
         let exact_match =
             hosts.iter().filter(|host| host.name.as_str() == name).min_by_key(|host| (host.state, host.id == *own));
         exact_match.or_else(|| {
@@ -301,26 +299,24 @@ impl JobSnapshot {
 
     /// Where the job's owner and log are. A coordinator runs as the submitting user, whatever `-l` said.
     ///
-    /// An owner with this host's kernel name but another boot id either died in a reboot or belongs to a clone. A local
-    /// check would report it dead in both cases, so a possible clone is asked over ssh.
+    /// An owner with this host's kernel name but another boot id has two explanations. Either this host has rebooted,
+    /// or the owner runs on a *clone*, another machine with the same kernel name. A local check would report the owner
+    /// dead in both cases, so a possible clone is asked over ssh.
     pub fn owner_process_location(&self, record: &JobRecord, start: &StartRecord) -> JobLocation {
         let login = if start.hosts.len() == 1 { record.ssh.login.clone() } else { None };
         let ssh = SshArgs { login, ..record.ssh.clone() };
         let host = self.owner_process_host(record, start);
 
-        // Assume a reboot if the network knows this host as `host`, and the daemon's list does not suggest a clone.
         let has_rebooted = || {
-            // A supervisor that is still listed cannot have died in a reboot. A coordinator is never listed, so for
-            // several hosts, suspect a clone if the job is listed and no host in the table has the submitting host's
-            // kernel name.
+            // A supervisor that is still listed cannot have died in a reboot. A coordinator is never listed. It may be
+            // on a clone if its job is listed, and no host in the network has the submitting host's kernel name.
             let may_be_clone = match start.hosts[..] {
                 [_] => self.lists_supervisor(record.id, start),
                 _ => self.host(&record.origin).is_none() && self.list.jobs.iter().any(|job| job.id == record.id),
             };
             !may_be_clone && self.local_host_view().is_some_and(|own| own.name.as_str() == host)
         };
-        // `is_running` is `Some` for an owner in this container, or with this kernel name and another boot id. It does
-        // not matter here whether the owner still runs.
+        // `is_running` returns `None` for a process that cannot be seen from here, as in another container.
         let is_visible = start.owner.host == local_hostname() && start.owner.is_running().is_some();
         if ssh.is_own_account() && is_visible && (start.owner.is_of_this_boot() || has_rebooted()) {
             JobLocation::Local
@@ -329,8 +325,8 @@ impl JobSnapshot {
         }
     }
 
-    /// Whether the job has one host, which lists it under its owner's process id. Processes that outlive the supervisor
-    /// do not count: they are listed under the id of the holder, which renews the reservation.
+    /// Whether the daemon lists the supervisor of this job on one host. Processes that outlive the supervisor do not
+    /// count, because they are listed under another pid.
     pub fn lists_supervisor(&self, id: JobId, start: &StartRecord) -> bool {
         let mut pids = self.list.jobs.iter().filter(|job| job.id == id).flat_map(|job| &job.pids);
         pids.any(|(host, pid)| start.hosts[..] == *slice::from_ref(host) && pid.cast_signed() == start.owner.pid)

@@ -1,4 +1,5 @@
-//! Derives the state of a detached job whose record has no end, and which its host does not confirm.
+//! Chooses the state that job commands show for a detached job when its record has no end and its host does not confirm
+//! it. The state depends on what the daemon knows about that host.
 
 use crate::jobs::control::remote::RemoteError;
 use crate::jobs::records::CancelRequest;
@@ -19,11 +20,10 @@ pub(super) enum HostStatus {
     Unknown,
     /// It has not reported for this many seconds.
     Down(u64),
-    /// It is not in the host table of a daemon that has run for this many seconds.
+    /// The daemon does not know the host. The value is the daemon's uptime in seconds.
     NotInTable(u64),
 }
 
-/// A state, and its explanation for the user.
 pub(super) type StateWithNote = (JobState, Option<String>);
 
 /// The state of a job that was queued on another host `age_seconds` ago, and that no daemon lists. If it should be

@@ -25,7 +25,6 @@ use crate::os::process::{privileges, processes};
 /// Time for an ended job to leave the daemon's list.
 const JOB_RELEASE_GRACE_SECONDS: u64 = 5;
 
-/// Everything known about a job.
 pub(crate) struct Job {
     /// The row to show. Its `pids` are empty unless the daemon lists the job.
     pub summary: JobSummary,
@@ -88,8 +87,8 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
         let origin = stored.record.origin.clone();
         let job_end_result = end_results_by_job.remove(&id);
         let is_unconfirmed = matches!(job_end_result, Some(Err(_))) && listed(id).is_none();
-        // `unfinished_start` covers started jobs, and lost ones whose supervisor is listed again. Both count as
-        // started, unless their host has reported an end.
+        // A started job counts as running unless its host has reported an end. So does a job that was recorded as lost,
+        // but is listed again.
         if let Some(start) = snapshot.unfinished_start(&stored).cloned() {
             stored.progress = match &job_end_result {
                 Some(Ok(Some(end))) => JobProgress::Ended(Some(start), end.clone()),
@@ -106,8 +105,7 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
             stall_reason = stalled_jobs.reason(id, listed(id).is_some());
             delay_cause = stalled_jobs.delay_cause(id);
         }
-        // Read the record again. The job may have started since the snapshot, and the queue's process exits after its
-        // last job.
+        // The job may only look stalled because it has just started, and the queue's process has exited.
         if stall_reason.is_some()
             && let Ok(progress) = session.store.progress(id)
         {
@@ -122,8 +120,6 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
                 state::infer_unconfirmed_job_state(&host, status, &error)
             }
             (JobProgress::Started(_), _) => (JobState::Running, session.store.note(id)),
-            // A known reason makes a queued job stalled. Otherwise its listing decides. An unlisted job from another
-            // host is judged by that host's status.
             (JobProgress::Waiting, _) => match (stall_reason, listed(id)) {
                 (Some(reason), _) if origin == local_host => (JobState::Stalled, Some(reason)),
                 (Some(reason), _) => (JobState::Stalled, Some(format!("{reason}; {}", state::resume_hint(&origin)))),
@@ -168,8 +164,10 @@ fn sort_for_display(jobs: &mut [Job], positions: &BTreeMap<JobId, usize>) {
     });
 }
 
-/// Asks hosts whether started jobs have ended. A remote job that is listed as running is skipped, unless it is being
-/// cancelled. In the result, `None` means that the job is running. A job's *owner* is the process that records its end.
+/// Asks hosts whether started jobs have ended. `Ok(None)` means that the job is running.
+///
+/// To save a login, a remote job that is listed as running is skipped, unless it is being cancelled. The question goes
+/// to the host of the job's *owner*, the process that records its end.
 fn check_started_jobs<'a>(
     session: &JobSession,
     snapshot: &JobSnapshot,
@@ -180,8 +178,8 @@ fn check_started_jobs<'a>(
     for job @ StoredJob { record, progress } in &snapshot.stored {
         let Some(start) = snapshot.unfinished_start(job) else { continue };
         let place = snapshot.owner_process_location(record, start);
-        // The listing confirms a job if it names its supervisor. Any listing suffices for a job on several hosts, or
-        // for one that the list still shows as waiting.
+        // A running job on one host must be listed with its supervisor, which runs the command. Other pids are only
+        // leftover processes.
         let is_listed_as_running = matches!(progress, JobProgress::Started(_))
             && listed(record.id).is_some_and(|job| {
                 start.hosts.len() > 1 || job.state == JobState::Waiting || snapshot.lists_supervisor(job.id, start)
@@ -195,7 +193,7 @@ fn check_started_jobs<'a>(
 
     let outcome_to_job_end = |outcome| match outcome {
         Outcome::Ended(end) => Ok(Some(end)),
-        // `Gone` does not occur: it answers only a check that names no owner process, and these all name one.
+        // `Gone` does not occur in a check that names an owner.
         Outcome::Running | Outcome::Gone => Ok(None),
         Outcome::Failed(reason) => Err(RemoteError::Failed(reason)),
     };

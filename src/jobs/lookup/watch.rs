@@ -68,7 +68,7 @@ impl<'a> JobWatcher<'a> {
         }
 
         let progress = match self.session.store.progress(id).map_err(|error| record_failure(id, &error))? {
-            // Treat a `lost` job as running until a survey confirms the loss, because the job may be listed again.
+            // A job recorded as `lost` may turn out to be running, so let a survey confirm the loss.
             JobProgress::Ended(Some(start), end) if end.state == JobState::Lost => JobProgress::Started(start),
             progress @ JobProgress::Ended(..) => {
                 self.unfinished_ids.remove(&id);
@@ -97,6 +97,7 @@ impl<'a> JobWatcher<'a> {
             self.lost_or_stalled_since.remove(&id);
         }
 
+        // The first call starts the grace period.
         let mut has_grace_period_elapsed =
             || now.since(*self.lost_or_stalled_since.entry(id).or_insert(now)) >= LOST_OR_STALLED_GRACE;
         let end = match (job.end(), state) {
