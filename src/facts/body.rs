@@ -112,10 +112,10 @@ impl HostFacts {
         }
     }
 
-    /// Drops optional metadata facts until they fit in `max_len` bytes: first the CPU description and the disk
-    /// percentage, and then the facts with the highest numbers.
+    /// Drops optional metadata facts until they fit in `max_len` bytes. Returns how many important facts it dropped.
     ///
-    /// Returns the number dropped, not counting those first two, which callers may displace freely.
+    /// The CPU description and the disk percentage are unimportant, and go first. The others follow, highest number
+    /// first.
     pub fn trim_metadata(&mut self, max_len: usize) -> usize {
         let mut dropped_fact_count = 0;
         loop {

@@ -126,7 +126,8 @@ impl HealthCheckResult {
         Self { level: HealthCheckLevel::Warning, reason: OMISSION_REASON.to_owned() }
     }
 
-    /// The name, and as many whole words of the message as fit in `len_max` bytes.
+    /// The name, and as many whole words of the message as fit in `len_max` bytes. With 12 bytes, `disk: only 2% free`
+    /// becomes `disk: only`.
     fn shortened_reason(&self, len_max: usize) -> &str {
         let Some(start) = self.reason.get(..=len_max) else { return &self.reason };
         match start.rsplit_once(' ') {
@@ -171,11 +172,8 @@ pub fn mark_sshd_missing(facts: &mut HostFacts) {
     HealthCheckResult::add_results_to_facts(&results, facts);
 }
 
-/// Appends the daemon's own `warnings` to the results in this host's facts, except where a check has the same name.
-///
-/// If the metadata would then exceed `metadata_len_max` bytes, the warnings shrink instead of other facts. First they
-/// lose their messages, last warning first. Then they are dropped in the same order, and `OMISSION_REASON` marks the
-/// list as incomplete.
+/// Appends the daemon's own `warnings` to the results in this host's facts, except where a check has the same name. The
+/// warnings are shortened or dropped to keep the metadata within `metadata_len_max` bytes.
 pub fn add_warnings(mut warnings: Vec<HealthCheckResult>, facts: &mut HostFacts, metadata_len_max: usize) {
     if warnings.is_empty() {
         return;
@@ -192,8 +190,7 @@ pub fn add_warnings(mut warnings: Vec<HealthCheckResult>, facts: &mut HostFacts,
             &[results.as_slice(), warnings.as_slice(), omission.as_slice()].concat(),
             &mut extended,
         );
-        // `trim_metadata` drops facts until the metadata fits, and returns how many it dropped. That count omits the
-        // CPU description and the disk percentage, so the warnings may displace those two but no other fact.
+        // The list fits if `trim_metadata` need not drop an important fact to make room.
         if extended.trim_metadata(metadata_len_max) == 0 {
             *facts = extended;
             return;

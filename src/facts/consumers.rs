@@ -9,8 +9,7 @@ use super::fields::{Field, Unit, Value, mib_to_bytes, number};
 use crate::model::HostView;
 use crate::model::cbor::{CborError, Reader, Writer};
 
-/// Oversized metadata first loses the CPU description and the disk percentage. The consumers go next, because the other
-/// facts are dropped by descending number, and this one is the highest.
+/// Oversized metadata loses high-numbered facts first, so the consumers give way to more important facts.
 const FACT_NUMBER: u32 = 51;
 
 /// The most consumers that a host lists.
@@ -144,8 +143,7 @@ impl Consumers {
     pub fn add_to_facts(mut self, facts: &mut HostFacts, metadata_len_max: usize) {
         loop {
             facts.metadata_facts.put(FACT_NUMBER, &self.encode());
-            // `trim_metadata` returns how many facts it dropped, not counting the CPU description and the disk
-            // percentage. If it dropped any, try again without the lightest consumer.
+            // If `trim_metadata` had to drop an important fact, try again without the lightest consumer.
             if facts.trim_metadata(metadata_len_max) == 0 {
                 return;
             }

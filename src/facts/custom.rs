@@ -1,10 +1,11 @@
-//! Custom facts: the `KEY=VALUE` lines that the programs in `facts.d` print.
+//! Publishes an administrator's own metrics: the `KEY=VALUE` lines that the programs in `facts.d` print.
 //!
-//! Numbers change often, so they travel in each report, apart from their keys. For `os=debian` and `scratch=20G`:
+//! Numbers change often, so they travel in every report. Keys and texts travel in the host metadata, which is sent only
+//! when it changes. `os=debian` and `scratch=20G` are thus split in three:
 //!
-//! - The keys fact, in the host metadata, has `os` with its text and `scratch` with `NUMERIC_VALUE_MARKER`.
-//! - The values fact, in the report, has one number for each marker, in the same order.
-//! - The original text fact, in the report, has the spelling `20G`.
+//! - The metadata has `os` with `debian`, and `scratch` with a marker that means "a number".
+//! - The report has one number for each marker, in the same order.
+//! - The report also has the original spelling, `20G`.
 
 use std::str::FromStr;
 
@@ -42,8 +43,7 @@ const NUMERIC_VALUE_MARKER: u8 = 0xff;
 /// In place of a number's length, marks an unknown value.
 const UNKNOWN_VALUE_MARKER: u8 = 0xff;
 
-/// In each of these definitions, the first closure after the fields validates received bytes. The second says whether a
-/// change is urgent. A changed key, text value or error is urgent, but a changed number is not.
+/// The last closure of each definition says whether a change is sent at once. A changed number can wait.
 pub(super) const CUSTOM_VALUES_FACT: Fact = Fact::optional(
     CUSTOM_VALUES_FACT_NUMBER,
     FactKind::Report,
@@ -272,7 +272,7 @@ fn shortest_equivalent_decimal(number: f64) -> f64 {
         .unwrap_or(number)
 }
 
-/// Encodes a length, and then the double rounded to `NUMBER_BYTES_MAX` bytes without its trailing zeros.
+/// Encodes a length, and then the double's first `NUMBER_BYTES_MAX` bytes without trailing zeros. 1.0 is `02 3f f0`.
 fn encode_number(number: f64) -> Vec<u8> {
     // Round to the nearest: add half of the lowest bit that is kept, and clear the 24 bits below that bit.
     let rounding_bias = 1_u64 << (63 - 8 * NUMBER_BYTES_MAX);

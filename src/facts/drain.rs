@@ -1,7 +1,6 @@
-//! A host's *drain*, during which it gets no new work: who requested it, why, since when and until when.
+//! Tells peers that a host is *drained*, so that it gets no new work: by whom, why, since when and until when.
 //!
-//! The start is relative to the host's boot, so clocks need not agree. A drain takes two facts. Older peers read only
-//! the first, whose reason must be ASCII. The second adds the original reason, the expiry and a start before the boot.
+//! The start is relative to the host's boot, so clocks need not agree.
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
@@ -14,10 +13,12 @@ pub const DRAIN_REASON_FIELD: &str = "drain_reason";
 /// The name of the field that holds the expiry as a Unix time.
 pub const DRAINED_UNTIL_FIELD: &str = "drained_until";
 
-/// Layout: uptime at the start (4 bytes), length of the author (1), author, reason in ASCII.
+/// The basic fact, which is all that older peers read. Layout: uptime at the start (4 bytes), length of the author (1),
+/// author, reason in ASCII.
 const FACT_NUMBER: u32 = 26;
 
-/// Layout: seconds drained before the boot (4 bytes), expiry or zero (4), reason in UTF-8 unless it is ASCII.
+/// What the basic fact cannot express. Layout: seconds drained before the boot (4 bytes), expiry or zero (4), reason in
+/// UTF-8 unless it is ASCII.
 const DRAIN_DETAILS_FACT_NUMBER: u32 = 41;
 
 /// Maximum length of a reason in characters.
@@ -108,7 +109,6 @@ pub fn sanitize_drain_reason(reason: &str) -> String {
     sanitized_reason.trim().to_owned()
 }
 
-/// At most `max` printable ASCII characters of `text`.
 fn printable_ascii(text: &str, max: usize) -> String {
     text.chars().filter(|char| *char == ' ' || char.is_ascii_graphic()).take(max).collect::<String>().trim().to_owned()
 }
@@ -150,7 +150,7 @@ impl Drain {
         let until = clamp_to_u32(self.until.unwrap_or(0));
         let details =
             [&seconds_before_boot.to_be_bytes()[..], &until.to_be_bytes(), non_ascii_reason.as_bytes()].concat();
-        // Omit the second fact if it adds nothing: no start before the boot, no expiry, and an ASCII reason.
+        // Omit the details if they add nothing.
         if details.iter().all(|byte| *byte == 0) {
             facts.metadata_facts.remove(DRAIN_DETAILS_FACT_NUMBER);
         } else {

@@ -1,8 +1,8 @@
 //! Marks the reports of a host that hears no peer. A peer that receives one knows that the host can send but not
 //! receive.
 //!
-//! The report's `not_offered` flag makes the host unavailable, even for older versions. This empty fact gives the
-//! reason.
+//! The mark only explains why the host gets no work. A separate flag in the report, which older versions read too,
+//! keeps the work away.
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
@@ -10,7 +10,7 @@ use crate::model::HostView;
 
 const FACT_NUMBER: u32 = 44;
 
-/// A change is not marked as urgent, because gossip broadcasts it anyway, without the rate limit on urgent facts.
+/// The fact has no content. Its changes are never urgent (`|_, _| false`), because gossip broadcasts them anyway.
 pub(super) const ISOLATED_HOST_FACT: Fact =
     Fact::optional(FACT_NUMBER, FactKind::Report, &[], <[u8]>::is_empty, |_, _| false);
 

@@ -1,7 +1,6 @@
-//! Swap use and the free space in `/tmp` and the directories of `sense.paths`, as two facts in the host metadata.
+//! Publishes a host's swap use, and its free space in `/tmp` and the directories of `sense.paths`.
 //!
-//! The first fact has one logarithmic byte per size, and is broadcast when a size doubles or halves. The second fact
-//! has the precise free space. Older versions read only the first.
+//! The sizes are sent in a coarse form, which is all that older versions read. The free space is also sent precisely.
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
@@ -10,9 +9,10 @@ use super::varint::amount;
 use crate::model::HostView;
 use crate::model::cbor::{Reader, Writer};
 
+/// The coarse sizes, one logarithmic byte each. Layout: swap, `/tmp`, and each directory's size, name length and name.
 const FACT_NUMBER: u32 = 22;
 
-/// Layout: the free KiB of each directory of the first fact, as optional CBOR integers.
+/// Layout: the free KiB of `/tmp` and each directory, as optional CBOR integers.
 const PRECISE_FACT_NUMBER: u32 = 50;
 
 /// The precise free space is broadcast when it changes by one part in this many.
@@ -109,7 +109,7 @@ impl DiskSpace<'_> {
     }
 }
 
-/// As in the first fact, less than 1 MiB counts as nothing.
+/// As in the coarse form, less than 1 MiB counts as nothing.
 fn write_precise(out: &mut Writer, bytes: Option<u64>) {
     out.optional_uint(bytes.map(|bytes| if bytes < 1 << 20 { 0 } else { bytes >> 10 }));
 }
@@ -158,7 +158,7 @@ pub fn is_valid_dir_name(name: &str) -> bool {
     (1..=DIR_NAME_LEN_MAX).contains(&name.len()) && name.bytes().all(is_allowed) && name != TMP_DIR_NAME
 }
 
-/// Compares the encoded sizes position by position.
+/// Whether the directories have changed, or a size has doubled, halved, or become known or unknown.
 fn is_urgent_change(published: &HostFacts, current: &HostFacts) -> bool {
     let published = published.metadata_facts.get(FACT_NUMBER);
     let current = current.metadata_facts.get(FACT_NUMBER);

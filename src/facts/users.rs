@@ -176,13 +176,13 @@ impl UserPresence {
         }
     }
 
-    /// Adds the likely number of people if one account has more remote `logins` than one person would open.
+    /// Publishes an estimate of the people on this host if a class seems to share one account. `logins` is the most
+    /// remote logins that any account has.
     ///
-    /// Each login beyond `TERMINALS_PER_PERSON` counts as one more person, and the result is at least `logins`. Ten
-    /// users, one of whom has five logins, are 12 people; a single account with 30 logins is 30.
+    /// Each login beyond the third counts as another person, so ten users, one with five logins, are 12 people. The
+    /// estimate is at least `logins`.
     pub fn add_shared_account_to_facts(self, facts: &mut HostFacts, logins: u32) {
         if logins > TERMINALS_PER_PERSON {
-            // Adding every login would make a host look full because of one person's terminals.
             let people = self.users.saturating_add(logins - TERMINALS_PER_PERSON).max(logins).min(USERS_MAX.into());
             facts.report_facts.put(SHARED_ACCOUNT_FACT_NUMBER, &[people as u8]);
         }

@@ -114,7 +114,6 @@ pub(super) const SENSOR_FACTS: &[Fact] = &[
     DRIVER_MEMORY_FACT,
 ];
 
-/// A fact in the host metadata, which is sent again whenever it changes.
 const fn metadata_fact<const NUMBER: u32>(is_valid: fn(&[u8]) -> bool) -> Fact {
     Fact::optional(NUMBER, FactKind::Metadata, &[], is_valid, |published, current| {
         published.metadata_facts.get(NUMBER) != current.metadata_facts.get(NUMBER)
@@ -290,8 +289,8 @@ impl Gpus {
     /// The number of requests queued at `host`, or `None` if it does not report one.
     #[must_use]
     pub fn queued_request_count(host: &HostView) -> Option<u32> {
-        // Older versions report only the status fact's first byte, which stops at 255. That fact is omitted if it is
-        // all zero, so a host that sends only the layout fact counts as 0.
+        // Older versions send the count only in the status fact's first byte, which stops at 255. A host omits that
+        // fact if it is all zero. The layout fact then shows that the host does report counts.
         let legacy_queue_len = host.further.get(details::STATUS_FACT_NUMBER).and_then(|bytes| bytes.first().copied());
         let legacy_queue_len = legacy_queue_len.or_else(|| host.further.get(layout::FACT_NUMBER).map(|_| 0))?;
         Some(QueueState::from_host(host).waiting.max(legacy_queue_len.into()))

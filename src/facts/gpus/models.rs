@@ -1,9 +1,11 @@
 //! Encodes the model name and memory size of each GPU in the host metadata. A *slot* is a GPU's position in the host's
 //! list.
 //!
-//! Fact 23, the *short names*, is the only one that older versions read. It is limited to 56 bytes and may be lossy.
-//! Those versions recognise the vendor and MIG instances by *markers* in a name, such as a leading `Radeon` or the word
-//! `MIG`, so shortening preserves the markers. Fact 31, the *full names*, is sent only if fact 23 lost something.
+//! The names are sent in a short form, which is all that older versions read. The full names follow only if the short
+//! form lost something.
+//!
+//! Older versions recognise the vendor and MIG instances (partitions of a card) by *markers* in a name, such as
+//! `Radeon` or `MIG`. Shortening therefore keeps the markers.
 
 use super::{GPUS_MAX, Gpu, GpuVendor};
 use crate::model::OptionalFacts;
@@ -16,7 +18,7 @@ const SHORT_NAMES_BYTES_MAX: usize = 56;
 /// Enough for 16 instances of seven different MIG profiles.
 const FULL_NAMES_BYTES_MAX: usize = 136;
 
-/// An entry of either fact is a tag byte, MiB (4 bytes), the name's length, and then the name.
+/// An entry is a tag byte, MiB (4 bytes), the name's length, and then the name. Each form uses the tag differently.
 const ENTRY_HEADER_LEN: usize = 6;
 
 /// The size of NVML's name buffer.
@@ -132,12 +134,10 @@ pub(super) fn slot_count(metadata: &OptionalFacts) -> Option<usize> {
     (slots <= GPUS_MAX).then_some(slots)
 }
 
-/// One entry per run of equal models, tagged with the length of the run.
-///
-/// If even the markers alone would not fit, the neighbouring runs of one vendor that are closest in memory are merged.
-/// Then the longest names are shortened until everything fits.
+/// Writes one entry per run of equal models. The tag is the run's length, so eight equal cards take one entry.
 fn write_short_names(models: &[Model]) -> Vec<u8> {
     let mut runs: Vec<(usize, Model)> = models.chunk_by(Model::eq).map(|run| (run.len(), run[0].clone())).collect();
+    // While even the markers alone would not fit, merge the two neighbours of one vendor that are closest in memory.
     while runs.iter().map(|(_, model)| ENTRY_HEADER_LEN + model.min_name_len()).sum::<usize>() > SHORT_NAMES_BYTES_MAX {
         let mergeable_indices = (1..runs.len()).filter(|index| runs[index - 1].1.vendor() == runs[*index].1.vendor());
         match mergeable_indices.min_by_key(|index| runs[index - 1].1.memory_mib.abs_diff(runs[*index].1.memory_mib)) {
@@ -172,8 +172,8 @@ pub(super) fn read_short_names(mut bytes: &[u8]) -> Option<Vec<Model>> {
     (!models.is_empty()).then_some(models)
 }
 
-/// The slot count, an entry number per slot, and one entry per distinct model. The tag is the length of the prefix
-/// that the name shares with the previous one, which is not repeated.
+/// Writes the slot count, an entry number per slot, and one entry per distinct model. The tag counts the leading
+/// characters that are taken from the previous name: after `A100`, `A16` is tag 2 and `6`.
 fn write_full_names(models: &[Model]) -> Vec<u8> {
     let mut distinct_models: Vec<&Model> = Vec::new();
     let mut bytes = vec![models.len() as u8];

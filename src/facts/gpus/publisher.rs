@@ -74,7 +74,8 @@ impl GpuPublisher {
         );
         report.remove(details::USERS_FACT_NUMBER);
 
-        // The GPU facts take precedence over the activity fact, which `encode_report` drops if there is no room for it.
+        // Take the activity fact out while measuring, so that the GPU facts get the room first. It is put back below,
+        // and `encode_report` drops it if it does not fit.
         let activity = report.get(ACTIVITY_FACT.number).map(<[u8]>::to_vec);
         report.remove(ACTIVITY_FACT.number);
         for optional in

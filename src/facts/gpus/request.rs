@@ -154,9 +154,8 @@ impl GpuRequest {
     pub fn matching_gpu_mask(&self, host: &HostView) -> u32 {
         let gpus = Gpus::from_host_including_unusable(host).unwrap_or_default().list;
         let is_ready = |gpu: &Gpu| self.can_use_now(gpu) == Some(true);
-        // A caller that waits may also ask for matching GPUs that are not known to be free. A free GPU that is not
-        // ready, as when it is short of memory, is left out: the host would grant it at once, although the job cannot
-        // use it.
+        // Waiting can help only with a GPU that is not known to be free. If a free GPU is short of memory, the host
+        // would grant it at once, although the job cannot use it.
         let is_usable_after_waiting =
             |gpu: &Gpu| self.includes_busy_gpus && gpu.free != Some(true) && self.can_use_when_free(gpu) == Some(true);
 
@@ -171,7 +170,8 @@ impl GpuRequest {
     /// Whether `gpu` has the requested model or size, whatever its state. `None` if its size is unknown.
     #[must_use]
     pub fn matches_hardware(&self, gpu: &Gpu) -> Option<bool> {
-        // Several MIG instances are granted only if the request names them. Before driver R570, a process sees only one.
+        // A request for several GPUs matches MIG instances (partitions of a card) only if it names them, as `2x1g.10gb`
+        // does. Before driver R570, a process sees only one instance.
         if gpu.mig && self.count > 1 && !self.selects_mig_instance(gpu) {
             return Some(false);
         }
@@ -182,8 +182,7 @@ impl GpuRequest {
         }
     }
 
-    /// Whether the request names a MIG instance (a partition of a card) rather than its card. `1g.10gb` does, but
-    /// `a100` does not, because it also matches the card's name.
+    /// Whether the request names the instance rather than its card. `a100` does not, because it matches the card too.
     fn selects_mig_instance(&self, instance: &Gpu) -> bool {
         let card = instance.model.split(" MIG").next().unwrap_or_default();
         matches!(&self.kind, GpuKind::Model(pattern) if !matches_model(pattern, instance.vendor, card))
