@@ -1,6 +1,5 @@
-//! Distinguishes the failure of other hosts from the loss of this host's own network, which makes them all look dead.
-//!
-//! A *step* is one sample of the host table, taken every 5 s.
+//! Keeps the history from logging every peer as dead when only this host has lost its network. `sampling` asks here
+//! before it records a failure. A *step* is one sample of the host table, taken every 5 s.
 
 use std::time::Duration;
 
@@ -8,8 +7,8 @@ use super::{STARTUP_STEPS, STEP_DURATION};
 use crate::facts::{Problem, Severity};
 use crate::model::NodeId;
 
-/// If a peer was heard this recently, a host that newly appears down has really failed. A loss of this host's own
-/// network takes longer to make any host suspect.
+/// A peer that was heard this recently proves that this host's network works. A loss of the network takes longer than
+/// this to make any host look down.
 const RECENT_CONTACT: Duration = Duration::from_secs(1);
 
 /// Steps for which the table may be out of date after a silence that was too short to count as isolation.
@@ -45,7 +44,8 @@ impl ContactTracker {
     /// has had time to recover.
     pub fn start_step(&mut self, step: u64, live_hosts: impl Iterator<Item = NodeId>) {
         let Some(contact) = self.latest else { return };
-        // The count is frozen during an isolation from several peers, or their expiry after a day would seem to end it.
+        // Stop counting while isolated from several peers. The history drops them after a day, and a count of zero
+        // would make the isolation seem over.
         if !contact.is_isolated || self.peer_count <= 1 {
             self.peer_count = live_hosts.filter(|id| *id != contact.local_id).count();
         }

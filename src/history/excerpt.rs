@@ -1,13 +1,12 @@
-//! Encodes and merges *excerpts*: parts of one daemon's own observations of a host.
+//! Copies a period of one host's history into another history. Such a copy is an *excerpt*. Daemons send excerpts to
+//! peers that missed the period, and append them to their own history files.
 //!
-//! `backfill` exchanges excerpts with peers, and `file` stores them in the journal of the history file. When merging,
-//! `source` is the peer that sent the excerpt, or `None` for the journal, and `wanted` is the period that was requested
-//! or that the journal entry covers. A merge fills unknown time, and can correct an outage: if a host seemed down from
-//! 10:00 to 10:20 but itself reports that it was up, its readings replace the outage.
+//! A daemon encodes only what it has observed itself. A merge fills unknown time, and can correct an outage: if a host
+//! seemed down from 10:00 to 10:20 but itself reports that it was up, its readings replace the outage.
 //!
-//! A host's `presence` lists the *runs* of time in which it was up or down, each with its source. The `coverage` is the
-//! time for which the whole *lab*, meaning all hosts, is known. Time is counted in *steps* of 5 s. Readings are sent
-//! per *slot*, the unit in which they are stored: five minutes (a *cell*) or an hour.
+//! Time is counted in *steps* of 5 s. A host's `presence` lists the *runs* of time in which it was up, down or not
+//! observed. A run's `source` is the peer that supplied it, or `None` for this daemon. A *departure* is an event that
+//! says that a host went down.
 
 use super::cell::{Cell, Reading, Readings};
 use super::event::{Event, EventKind};
@@ -37,14 +36,14 @@ pub(super) struct Excerpt<'a> {
 /// A period in which the host was up throughout, or down.
 pub(super) struct Segment<'a> {
     pub steps: Steps,
-    /// Consecutive parts of `steps`. Empty if the host was down.
+    /// The parts of `steps` that have one reading each: at most five minutes (a *cell*), or an hour for older data.
+    /// Empty if the host was down.
     pub slots: Vec<Steps>,
     /// For each metric, the mean and the maximum of each slot.
     pub columns: Vec<(Metric, &'a [u8])>,
     pub events: Vec<Event<'a>>,
 }
 
-/// Whom an excerpt is for.
 #[derive(Clone, Copy)]
 pub(super) struct Recipient {
     /// Converts this history's steps to the recipient's.
@@ -80,7 +79,7 @@ impl Segment<'_> {
 }
 
 impl History {
-    /// Encodes as much of `steps` as fits in `room` bytes. Returns the excerpt, which may be empty, and the step it reaches.
+    /// Encodes as much of `steps` as fits in `room` bytes. Returns the excerpt, which may be empty, and its end.
     pub(super) fn encode_excerpt(&self, id: NodeId, steps: Steps, to: Recipient, room: usize) -> (Vec<u8>, u64) {
         let log = &self.logs[&id];
         let mut out = Writer::default();
@@ -181,7 +180,8 @@ impl History {
         Some(Event { step: start, ..departure })
     }
 
-    /// Merges the part of `excerpt` that lies within `wanted`. Returns whether any period was filled or replaced.
+    /// Merges the part of `excerpt` that lies within `wanted`, the period that was requested or that the file's entry
+    /// covers. Returns whether any period was filled or replaced.
     pub(super) fn merge_excerpt(&mut self, excerpt: Excerpt<'_>, wanted: &Steps, source: Option<NodeId>) -> bool {
         let Excerpt { id, name, capacity, segments } = excerpt;
         let id = self.stored_id(id, &name);
@@ -210,16 +210,10 @@ impl History {
         is_new
     }
 
-    /// Takes the status and readings of `segment` wherever it is more credible. Returns whether there was such a time.
+    /// Stores `segment` wherever it is more credible than what is known. Returns whether there was such a time.
     ///
-    /// Unknown time is always filled, and time in which the host was up is never replaced. A stored outage is replaced
-    /// if the host itself reports a departure that was not known. Otherwise `segment` must say that the host was up,
-    /// and one of these must hold:
-    ///
-    /// - The source is the host itself, which may only have been cut off.
-    /// - The outage is the host's account of itself, which may start too early.
-    /// - The source reported the outage too, and `segment` starts within it. An older daemon has a log for each of the
-    ///   host's addresses, and shows the host as down in those that are not in use.
+    /// Unknown time is always filled. Time in which the host was up is never replaced. An outage is replaced if the
+    /// host itself reports a new departure, or if a better-informed source saw the host up.
     fn merge_presence(&mut self, id: NodeId, segment: &Segment<'_>, wanted: &Steps, source: Option<NodeId>) -> bool {
         let status = if segment.slots.is_empty() { Status::Down } else { Status::Up };
         let log = &self.logs[&id];
@@ -229,14 +223,18 @@ impl History {
             Status::Unknown => true,
             Status::Up => false,
             Status::Down => {
-                // `run` is the part of the outage that `segment` covers.
+                // `run` is the part of the outage that `segment` covers. Any source may correct a host's own account of
+                // its outage, because that account may start too early.
                 let is_own_account = run.source == Some(id) || self.contact.local_id() == Some(id);
+                // A source may correct its own report. An older daemon reports each address that the host has had, and
+                // shows the unused ones as down.
                 let is_other_address =
                     run.source == source && presence.at(run.steps.start).steps.start <= segment.steps.start;
+                // The host itself may correct any outage, because it may only have been cut off.
                 let knows_better = status == Status::Up && (source == Some(id) || is_own_account || is_other_address);
-                // Two observers differ by a few steps at the ends of a real outage. So `run` must also exceed 30 s,
-                // follow a step from the same source, or lie inside the segment. The segment is cut at `wanted.end`, so
-                // there only the earlier side is tested.
+                // Observers differ by a few steps at the ends of a real outage, which needs no correction. A `run` of
+                // up to 30 s must therefore continue the source's data, or lie inside the segment. A segment that was
+                // cut at `wanted.end` counts as going on.
                 let is_continued = presence.at(run.steps.start.saturating_sub(1)).source == source;
                 let is_inside = segment.steps.start < run.steps.start
                     && (run.steps.end < segment.steps.end || run.steps.end == wanted.end);
@@ -259,8 +257,8 @@ impl History {
         !replaced.is_empty()
     }
 
-    /// Whether to store an event from `source`. A peer's event must be new, and lie in or next to a period fetched from
-    /// that peer. A host's own departure may precede that period by up to a cell.
+    /// Whether to store an event. A peer's event must be new, and lie in or next to a period that this peer supplied. A
+    /// host's own departure may be up to five minutes earlier.
     fn accepts_event(&self, id: NodeId, event: Event<'_>, source: Option<NodeId>) -> bool {
         if source.is_none() {
             return true;
@@ -276,13 +274,13 @@ impl History {
             return log.presence.runs(event.step..event.step + STEPS_PER_CELL + 1).any(|run| run.source == source);
         }
 
-        // Where the whole lab is not known yet, a period from any peer will do, because an older peer supplies readings
+        // While not all hosts are known for this time, a period from any peer will do. An older peer supplies readings
         // without events.
         let is_gap = self.coverage.at(event.step).status == Status::Unknown;
         log.presence.runs(nearby).any(|run| run.source == source || is_gap && run.source.is_some())
     }
 
-    /// Writes the first `count_max` parts of `steps` in which this daemon observed the whole lab.
+    /// Writes the *coverage*: the first `count_max` parts of `steps` in which this daemon observed all hosts.
     pub(super) fn write_coverage(&self, out: &mut Writer, steps: Steps, to: Recipient, count_max: usize) {
         let runs: Vec<Run> = self.coverage.runs(steps).filter(Run::is_first_hand).take(count_max).collect();
         out.array_header(2 * runs.len());
@@ -314,7 +312,6 @@ pub(super) fn read_step(reader: &mut Reader<'_>) -> Result<u64, CborError> {
     reader.uint::<u32>().map(u64::from)
 }
 
-/// Reads a start and a length.
 pub(super) fn read_steps(reader: &mut Reader<'_>) -> Result<Steps, CborError> {
     let start = read_step(reader)?;
     Ok(start..start + read_step(reader)?)

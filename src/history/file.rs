@@ -1,7 +1,7 @@
-//! The history file: a snapshot, followed by a journal of what has been observed since. Each is a record with a
-//! checksum.
+//! Reads and encodes the file that preserves the history across restarts; `recorder` decides when to write it.
 //!
-//! A *step* is 5 s.
+//! The file is a snapshot, followed by a *journal* of later observations. Each part is a record with a checksum. A
+//! *step* is 5 s.
 
 use std::time::Duration;
 
@@ -84,7 +84,8 @@ impl HistoryFile {
         Ok(file)
     }
 
-    /// A record replaces the previous one if both start at the same step, because it then covers that one too.
+    /// Keeps only the later of two records that start at the same step. The earlier one only saved new events quickly,
+    /// and the later one repeats them.
     fn add_to_journal(&mut self, record: Record) {
         let start = |record: &Record| Reader::new(&record.past).uint::<u64>().ok();
         self.journal.pop_if(|previous| start(previous) == start(&record));
@@ -143,10 +144,9 @@ impl HistoryFile {
 }
 
 impl History {
-    /// The journal entry for `steps`. `step_offset` converts them to the numbering of the history that will replay it.
+    /// The journal entry for `steps`. `step_offset` is added to each step, for a history that numbers them differently.
     ///
-    /// An entry has the first step, the number of steps, the *coverage* (the periods in which this daemon observed the
-    /// whole lab) and an *excerpt* of each host's history. Unless it `is_complete`, its coverage is empty, and it has
+    /// A complete entry has every host's history, and the periods in which all hosts were observed. Any other entry has
     /// only this host and those with events.
     pub(super) fn encode_journal_entry(&self, steps: Steps, step_offset: i64, is_complete: bool) -> Vec<u8> {
         let to = Recipient { step_offset, gets_user_counts: true };

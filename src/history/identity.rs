@@ -23,8 +23,7 @@ impl History {
         namesakes.max_by_key(|id| self.last_step_of(*id)).unwrap_or(id)
     }
 
-    /// The time of the host's latest sample. `logs` has every host, but `hosts` only those that were up in the last
-    /// day. The others get `None`, which sorts first.
+    /// The step of the host's latest sample. A host that has been down for a day gets `None`, which sorts first.
     fn last_step_of(&self, id: NodeId) -> Option<u64> {
         self.hosts.get(&id).map(|ring| ring.last_step)
     }
@@ -49,8 +48,8 @@ impl History {
         ids.retain(|_, id| !self.hosts.get(id).is_some_and(|ring| ring.is_tracked && ring.last_step == self.step));
         for host in newcomers {
             let Some(old_id) = ids.remove(&host.name) else { continue };
-            // The new id may hold another host's history, as when two hosts swap addresses. That history moves to an
-            // unused id, where its name still finds it.
+            // The new id may hold another host's history. If hosts A and B swap addresses, B's history first moves to a
+            // spare id, so that A's can take its place. B's own turn then finds it there by name.
             if let Some(former_owner) = self.logs.get(&host.id) {
                 let spare_id = self.unused_id_after(host.id);
                 if let Some(id) = ids.get_mut(&former_owner.name).filter(|id| **id == host.id) {

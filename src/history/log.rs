@@ -1,13 +1,12 @@
-//! What a daemon stores about one host: its events, and its *presence*, the *runs* of time in which it was up, down or
-//! not observed. [`HostLog::events`] turns the stored events into the list that clients see.
+//! What this daemon knows about the past of one host, and how that becomes the list of events that users see.
 //!
-//! The stored events can disagree, because they come from several *observers*: this daemon, and the peers from which it
-//! fetched history, including the host itself. A run's `source` is that peer, or `None` for this daemon. For example,
-//! this daemon logs `dead` at 10:00 and `back` at 10:20, and the host then reports that it was up throughout. Clients
-//! see only `unreachable` at 10:00.
+//! The stored events can disagree, because this daemon also fetches history from other *observers*: its peers,
+//! including the host itself. The times at which the host was known to be up settle such conflicts. For example, this
+//! daemon logs `dead` at 10:00 and `back` at 10:20, but the host reports that it was up throughout. Users see only
+//! `unreachable` at 10:00.
 //!
 //! Time is counted in *steps* of 5 s. Observers may differ by 30 s (`STARTUP_STEPS`). A host dates its own crash by its
-//! last stored record, which may be five minutes (`STEPS_PER_CELL`) early.
+//! last write to disk, which may be five minutes (`STEPS_PER_CELL`) early.
 
 use std::collections::BTreeMap;
 
@@ -28,9 +27,11 @@ pub(super) struct HostLog {
     #[serde(with = "crate::model::serde_adapters::text")]
     pub name: HostName,
     pub capacity: HostCapacity,
+    /// The *runs* of time in which the host was up, down or not observed. A run's `source` is the peer that supplied
+    /// it, or `None` if this daemon observed it.
     pub presence: Presence,
     pub stored_events: EventList,
-    /// The step up to which this host has been asked for its history of all hosts.
+    /// The step up to which this daemon has asked the host for its history of all hosts.
     pub asked_about_lab: u64,
     /// The step up to which it has been asked about the times in which it seemed down.
     pub asked_about_itself: u64,
@@ -60,11 +61,7 @@ impl HostLog {
         event.is_departure() && !nearby.any(|known| known.is_departure())
     }
 
-    /// The combined account of all observers, oldest first.
-    ///
-    /// False reports of crashes are dropped, and departures are corrected. One pass then drops repetitions, renames
-    /// state changes to fit the previous one, and adds the returns that no observer logged. For example, if two
-    /// observers log `dead` for the same outage, only the earlier event remains.
+    /// The events that users see, oldest first. If two observers log `dead` for one outage, only the earlier remains.
     pub fn events(&self) -> Vec<Event<'_>> {
         let credible = self.stored_events.iter().filter(|event| !self.is_refuted_crash(*event));
         let mut accounts: Vec<Event<'_>> = credible.map(|event| self.corrected(event)).collect();
@@ -79,8 +76,7 @@ impl HostLog {
                 last_change = Some(back);
             }
 
-            // An event without a state, such as a full disk or `unreachable`, is compared with the last one about the
-            // same problem. A change of state is compared with the last change.
+            // An event without a state is about a problem, such as a full disk.
             if event.state().is_none() {
                 let previous = problems.insert(event.problem_name(), event);
                 if previous.is_some_and(|previous| self.repeats_problem(previous, event)) {
@@ -101,10 +97,10 @@ impl HostLog {
         events
     }
 
-    /// The kind that a state change should have after the `previous` one, or `None` if the host had been up all along.
+    /// Renames a change of state to fit the `previous` one. Returns `None` if the host had been up all along.
     ///
-    /// An observer names a change by the state that it saw last. For example, it logs `joined` for a host that is new
-    /// to it, which becomes `back` if another observer saw the host leave.
+    /// For example, an observer logs `joined` for a host that is new to it. That becomes `back` if another observer saw
+    /// the host leave.
     fn name_change<'a>(&self, previous: Option<Event<'_>>, event: Event<'a>) -> Option<EventKind<'a>> {
         let before = self.presence.at(event.step.saturating_sub(STARTUP_STEPS));
         match (previous, event.kind) {
@@ -122,8 +118,9 @@ impl HostLog {
         }
     }
 
-    /// Whether a host's report of its own crash is false, because peers saw it run on for over five minutes, or shut
-    /// down. Such a report arises if its daemon could not write the history file.
+    /// Whether a host is wrong to report that it crashed. If its daemon cannot write the history file, the next daemon
+    /// assumes a crash at the last write. Peers refute that if they saw the host shut down, or run for over 5.5 more
+    /// minutes.
     fn is_refuted_crash(&self, event: Event<'_>) -> bool {
         if event.reason != UNCLEAN_STOP {
             return false;
@@ -141,11 +138,13 @@ impl HostLog {
         seen.last().map(|run| run.steps.end)
     }
 
-    /// Corrects a departure if fetched history shows that the host was still up at that time.
+    /// Corrects a departure that is dated at a time when the host was still up.
     ///
-    /// A shutdown, crash or suspend is the host's *own account*. It moves to the time at which the host stopped being
-    /// up if that is at most 5.5 minutes later, and otherwise stays. Any other departure was inferred from silence. It
-    /// moves by at most 30 s, and otherwise becomes `unreachable`.
+    /// A slightly early departure moves to the time at which the host went down. A host's *own account* (a shutdown,
+    /// crash or suspend) may move by 5.5 minutes: a crash dated 10:00 moves to 10:03 if peers saw the host until then.
+    ///
+    /// Any other departure was inferred from silence, and may move by 30 s. If a peer saw the host run for longer, the
+    /// departure becomes `unreachable`.
     fn corrected<'a>(&self, event: Event<'a>) -> Event<'a> {
         let run = self.presence.at(event.step);
         if !event.is_departure() || run.status != Status::Up {
@@ -153,8 +152,7 @@ impl HostLog {
         }
 
         let is_own_account = event.kind == EventKind::Left || matches!(event.reason, UNCLEAN_STOP | SUSPENDED);
-        // `end` is when the host stopped being up. For its own account, that includes any further time in which peers
-        // saw it up.
+        // `end` is when the host went down.
         let end = match self.seen_by_peers_until(run.steps.end) {
             Some(end) if is_own_account => end,
             _ => run.steps.end,
@@ -194,7 +192,6 @@ impl HostLog {
         match event.kind {
             kind if kind != previous.kind => false,
             EventKind::Recovered => true,
-            // A host counts as unreachable only once per run.
             EventKind::Unreachable => previous.step >= run_start,
             // A problem is not new within five minutes of its previous event, or of the start of the run.
             _ => event.step < run_start.max(previous.step) + STEPS_PER_CELL,

@@ -92,8 +92,8 @@ impl Format2 {
         if !day_cells.contains(&self.cells) || u64::from(self.archive_end_hour) * STEPS_PER_HOUR > self.step.into() {
             return None;
         }
-        // All steps are shifted, to leave room for a month of backfill before them. A shift by whole turns of the ring
-        // buffers leaves their contents in place.
+        // Steps cannot be negative, so all are shifted to leave room for fetching an earlier month from peers. The
+        // shift is a multiple of each ring buffer's length, so every reading keeps its index.
         let shift = FIRST_STEP.next_multiple_of(self.cells as u64 * STEPS_PER_HOUR);
         let step = u64::from(self.step) + shift;
         let archive_end_hour = u64::from(self.archive_end_hour) + shift / STEPS_PER_HOUR;
@@ -163,7 +163,8 @@ impl Format2 {
         Some(logs)
     }
 
-    /// A host was up in the cells that have a sample, except where its events say that it was down.
+    /// Derives the presence of the last day. A host was up in the cells that have a sample, unless its events say that
+    /// it was down. A cell in which no host has a sample is left alone.
     fn add_day_presence(&self, logs: &mut Logs, step: u64) {
         let day = (step / STEPS_PER_CELL - self.cells as u64) * STEPS_PER_CELL..step + 1;
         let mut observed = BTreeSet::new();
@@ -229,9 +230,8 @@ fn start_presence_at_join(log: &mut HostLog) {
     }
 }
 
-/// Whether one metric has a reading in `cell`. Its `column` holds two ring buffers: a sample for each step of the last
-/// ten minutes, and then a mean and a maximum for each cell. A recent cell is looked up in the first, and an older one
-/// in the second.
+/// Whether one metric has a reading in `cell`. `column` holds a sample for each step of the last ten minutes, and then
+/// a mean and a maximum for each cell.
 fn has_sample(column: &[u8], cell: &Steps, latest_step: u64) -> bool {
     let Some((recent, cells)) = column.split_at_checked(RECENT_SAMPLE_COUNT) else { return false };
     if latest_step - cell.start < RECENT_SAMPLE_COUNT as u64 {
@@ -240,8 +240,9 @@ fn has_sample(column: &[u8], cell: &Steps, latest_step: u64) -> bool {
     cells.len() >= 2 && cells[2 * ring_index(cell.start / STEPS_PER_CELL, cells.len() / 2)] != MISSING_SAMPLE
 }
 
-/// Derives presence from the archive, which has only the number of cells up and down in each hour. The outage of an
-/// hour is placed at its first departure, or else at its start.
+/// Derives the presence before the last day. The archive only counts each hour's cells up and down, so an outage is
+/// placed at the hour's first departure, or else at its start. In a fully observed hour, two cells down and a crash at
+/// 10:18 give an outage from 10:20 to 10:30.
 fn add_archived_presence(log: &mut HostLog, hours: &[u8], end_hour: u64) {
     let hours: Vec<(u64, &u8)> = (1..end_hour).rev().zip(hours).collect();
     for (hour, byte) in hours.into_iter().rev() {

@@ -1,8 +1,9 @@
-//! Decides the state of hosts that have not been heard since this daemon was stopped, suspended or isolated.
+//! Decides whether a silent host has failed or was only switched off. The question arises after this daemon was itself
+//! stopped, suspended or cut off, because it may then have missed the host's shutdown.
 //!
-//! Such a host is dead, unless it probably shut down while no peer was listening, as the last desktop does each night.
-//! The decision depends on the *witness*: the daemon, this one or a peer, that last saw the host up. It rests on the
-//! stored logs, so a further restart does not change it. Time is counted in *steps* of 5 s.
+//! `sampling` calls this module at each *step* of 5 s. A host that stays silent counts as dead, unless it probably shut
+//! down while no peer was listening, as the last desktop does each night. The decision rests on stored data, so another
+//! restart does not change it.
 
 use super::event::EventKind;
 use super::log::{HostLog, UNCLEAN_STOP};
@@ -20,9 +21,8 @@ const DAY_STEPS: u64 = DAY_HOURS as u64 * STEPS_PER_HOUR;
 const ALWAYS_ON_DOWN_STEPS_MAX: u64 = 4 * STEPS_PER_HOUR;
 
 impl History {
-    /// The peers that have not been heard since this daemon was stopped, suspended or isolated, and are not known to be
-    /// dead or shut down. A `ring` holds a host's recent samples and state. `is_tracked` is set once the host is heard
-    /// or recorded as overdue.
+    /// The peers in question: not heard since this daemon's interruption (`!is_tracked`), and not known to be dead or
+    /// shut down. A `ring` holds a host's recent samples and state.
     fn unheard_hosts(&self) -> Vec<NodeId> {
         let unheard = self.hosts.iter().filter(|(id, ring)| {
             let is_gone = matches!(ring.state, RecordedHostState::Left | RecordedHostState::Dead);
@@ -44,12 +44,12 @@ impl History {
 
     /// Records the hosts that should have returned as dead.
     pub(super) fn record_overdue_hosts(&mut self) {
-        // Count the steps since this daemon finished starting and began to trust its table. Decide nothing before that.
+        // Decide nothing until this daemon has finished starting and trusts its table.
         let Some(waited) = self.step.checked_sub(self.startup_end_step.max(self.contact.trusted_from_step)) else {
             return;
         };
-        // A peer may have heard the host announce its shutdown. If any peer has been heard, which sets
-        // `table_complete_step`, wait until all have been asked for their history, but no longer than a reboot takes.
+        // A peer may have heard the host announce its shutdown, so wait until all peers have been asked, for at most
+        // ten minutes. `table_complete_step` is `None` while no peer has been heard.
         if self.table_complete_step.is_some() && !self.backfill.has_asked_all_peers && waited < BOOT_STEPS {
             return;
         }
@@ -68,9 +68,10 @@ impl History {
         }
     }
 
-    /// How long an unheard host may take to appear before it counts as dead.
+    /// How long an unheard host may take to appear before it counts as dead. Its *witness* is the daemon, this one or a
+    /// peer, that last saw it up.
     ///
-    /// - No time if it was already suspected, or if its witness saw it fail.
+    /// - No time if the host was already suspected, or if its witness saw it fail.
     /// - The time of a reboot if its witness was back within that time, or if the host has been running day and night.
     /// - `None` if it is not expected to appear: in all other cases, and always if this daemon has never seen it.
     fn steps_to_return(&self, id: NodeId) -> Option<u64> {
@@ -102,20 +103,17 @@ impl History {
 /// Whether a host that `witness` saw until `end` has failed, as opposed to shutting down unheard. A failure is assumed
 /// if the witness kept running, was isolated at the time, or crashed then too, as in a power cut.
 fn saw_failure(witness: &HostLog, end: u64) -> bool {
-    // The witness kept running if it was up for both of the next two steps.
     if witness.presence.count(end..end + 2, Status::Up) == 2 {
         return true;
     }
 
-    // The witness was isolated if its last isolation event in the hour up to `end` is a warning. That event precedes
-    // `end`, because an isolated daemon shows its peers as alive for several more intervals.
+    // An isolated daemon shows its peers as alive for a while, so its isolation is logged before `end`.
     let earlier = witness.stored_events.since(end.saturating_sub(STEPS_PER_HOUR)).take_while(|event| event.step <= end);
     let last_isolation = earlier.filter(|event| event.problem_name() == "isolated").last();
     if last_isolation.is_some_and(|event| event.kind == EventKind::Problem(Severity::Warning)) {
         return true;
     }
 
-    // It crashed too if it has an unclean stop between shortly before `end` and five minutes after it.
     let later = witness.stored_events.since(end.saturating_sub(STARTUP_STEPS));
     later.take_while(|event| event.step <= end + STEPS_PER_CELL).any(|event| event.reason == UNCLEAN_STOP)
 }

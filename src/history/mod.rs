@@ -1,13 +1,13 @@
-//! The recent history of all hosts, without interpolation. This module does no I/O.
+//! Remembers each host's load and outages for up to a month, for `peermon history` and the dashboards. The daemon feeds
+//! it samples of the host table. This module does no I/O, and never interpolates.
 //!
-//! Time is counted in *steps* of [`STEP_DURATION`] on the boot clock, so wall-clock changes have no effect and a
-//! suspend leaves a gap. The last ten minutes are kept in full. The last day is reduced to five-minute *cells* of mean
-//! and maximum, and the rest of the month to the hourly cells of the archive. Each value takes one byte; [`Metric`]
-//! describes the scales.
+//! Time is counted in *steps* of 5 s on the boot clock, so wall-clock changes have no effect and a suspend leaves a
+//! gap. The last ten minutes are kept in full. The last day is reduced to five-minute *cells* of mean and maximum. The
+//! *archive* keeps the rest by the hour.
 //!
-//! At each step, `sampling` copies the daemon's host table into each host's `ring` of readings and its `log`. The log
-//! holds the host's events and its `presence`: when it was up, down or not observed. `backfill` fetches from peers what
-//! this daemon has missed, `recorder` decides what is written to disk, and `query` and `summary` answer clients.
+//! `sampling` records each host's readings in its `ring`. The host's `log` holds its events and its `presence`: when it
+//! was up, down or not observed. `backfill` fetches from peers what this daemon has missed, `recorder` decides what is
+//! written to disk, and `query` and `summary` answer clients.
 
 mod archive;
 mod backfill;
@@ -157,7 +157,7 @@ impl RecordedHostState {
 pub struct History {
     /// The time of step 0.
     step_zero_time: Timestamp,
-    /// The latest step.
+    /// The present step, which may not have been sampled yet.
     step: u64,
     /// The step after the latest sample.
     sampled_end: u64,
@@ -288,9 +288,8 @@ impl History {
     /// Removes the ring buffers of the hosts that have not been up for a day.
     fn expire_day(&mut self) {
         let day_start = self.step.saturating_sub(self.aggregate_count as u64 * STEPS_PER_CELL);
-        // While more than `FETCHED_HOSTS_MAX` hosts have ring buffers, one that was too short-lived to get cells
-        // expires after only ten minutes, because it may be fake. While there are more logs than that, an expired host
-        // also loses its log, unless it has archived readings.
+        // An implausible number of hosts suggests a flood of fake ones. A host that was seen too briefly to get cells
+        // then expires after ten minutes. An expired host then also loses its log, unless it has archived readings.
         let has_room = self.hosts.len() <= excerpt::FETCHED_HOSTS_MAX;
         let recent_start = self.step.saturating_sub(RECENT_SAMPLE_COUNT as u64);
         self.hosts.retain(|id, ring| {

@@ -1,4 +1,5 @@
-//! Serialises the whole history as a snapshot, and restores it under the current retention settings.
+//! Saves the whole history as bytes, so that a restarted daemon can continue it. Restoring keeps only what the current
+//! retention settings allow.
 //!
 //! A host's *ring* holds its last day: a sample for each *step* (5 s) of the last ten minutes, and a mean and a maximum
 //! for each *cell* (five minutes).
@@ -50,7 +51,6 @@ struct Header {
 #[derive(Serialize, Deserialize)]
 pub(super) struct SavedHistory<Rings = Vec<SavedRing>, Log = HostLog, Archived = Columns> {
     pub form: u8,
-    /// The latest step.
     pub step: u64,
     /// The step after the latest sample.
     pub sampled_end: u64,
@@ -83,12 +83,12 @@ pub(super) struct SavedRing {
     pub since: u64,
     pub heard: u64,
     condition: RecordedHostState,
-    /// For each metric: the recent samples, two bytes per cell and, from format 3, one byte for `added_peak`. That is a
-    /// maximum of the unfinished cell which its samples may not show.
+    /// For each metric: the recent samples, and then two bytes per cell. Format 3 appends `added_peak`, the highest
+    /// value that a peer or a file has supplied for the unfinished cell.
     pub columns: Vec<Option<ByteBuf>>,
     #[serde(default)]
     problems: BTreeMap<String, Severity>,
-    /// The value of the host's `seat` label, which becomes the reason in its event if it goes down.
+    /// The host's `seat` label, which its event shows if it goes down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seat: Option<String>,
 }

@@ -13,7 +13,8 @@ use crate::model::NodeId;
 /// Six changes for each day of a month.
 const RUNS_MAX: usize = 192;
 
-/// A short run that is dropped joins the next if that is this many times longer. Otherwise both become unknown.
+/// When a full list drops a short run, the next run absorbs its time if that run is at least this many times longer.
+/// Otherwise both become unknown.
 const NEGLIGIBLE_RUN_RATIO: u64 = 50;
 
 /// The list grows by this many runs at a time.
@@ -21,7 +22,6 @@ const RUNS_PER_BLOCK: usize = 8;
 
 pub(super) type Steps = Range<u64>;
 
-/// The common part of two ranges, which may be empty.
 pub(super) fn overlap(first: &Steps, second: &Steps) -> Steps {
     let start = first.start.max(second.start);
     start..first.end.min(second.end).max(start)
@@ -99,12 +99,10 @@ impl Presence {
             .take_while(|run| !run.steps.is_empty())
     }
 
-    /// The parts of `steps` that have this status.
     pub fn ranges(&self, steps: Steps, status: Status) -> impl Iterator<Item = Steps> {
         self.runs(steps).filter(move |run| run.status == status).map(|run| run.steps)
     }
 
-    /// How many of `steps` have this status.
     pub fn count(&self, steps: Steps, status: Status) -> u64 {
         self.ranges(steps, status).map(|steps| length(&steps)).sum()
     }
@@ -128,8 +126,8 @@ impl Presence {
             return self.continue_through(steps);
         }
 
-        // Only the run that contains the start must be split. Runs are stored by their ends, so the one that contains
-        // the end shrinks by itself.
+        // Setting 10..20 to down within an up run of 0..30 turns `[(30, Up)]` into `[(10, Up), (20, Down), (30, Up)]`.
+        // `remainder` is the first of these. The last needs no change, because runs store only their ends.
         let replaced = self.index_at(steps.start)..self.index_at(steps.end);
         let cut = self.run(replaced.start);
         let remainder = (steps.start as u32, cut.status, cut.source.map(|id| *id.as_bytes()));
@@ -163,7 +161,8 @@ impl Presence {
     /// Shortens a full list, at the expense of its older half. It joins two runs that differ only in their source, or
     /// else drops a run of less than five minutes, or else forgets the oldest run.
     fn drop_detail(&mut self) {
-        // Removing a run gives its time to the next one, which then has its index.
+        // Removing a run gives its time to the next one, which then has its index. Fields 0, 1 and 2 are a run's end,
+        // status and source.
         let mut older = 1..RUNS_MAX / 2;
         if let Some(index) = older.clone().find(|index| self.0[*index].1 == self.0[index + 1].1) {
             let (.., source) = self.0.remove(index);
@@ -186,7 +185,6 @@ impl Presence {
         self.0.capacity() * size_of::<StoredRun>()
     }
 
-    /// Whether runs that were read from a file are usable.
     pub fn is_consistent(&self) -> bool {
         self.0.len() <= RUNS_MAX && (0..self.0.len()).all(|index| !self.run(index).steps.is_empty())
     }

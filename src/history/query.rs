@@ -1,8 +1,8 @@
-//! Answers clients' queries about the history: events, one host's metrics, and all hosts at a given time.
+//! Answers the daemon's clients when they ask about the past: for events, for one host's metrics, or for all hosts at a
+//! given time. Time that was not observed is reported as unknown.
 //!
-//! Time is counted in *steps* of 5 s. Metrics come from a host's *ring* for the last day, and from the hourly *archive*
-//! before that. States come from its *log*, which holds its events and its *presence*: when it was up, down or not
-//! observed. A host gets a new id when its address changes, so a *timeline* joins the data of all ids with one name.
+//! Time is counted in *steps* of 5 s. A host's *ring* holds its metrics of the last day, and the *archive* holds older
+//! ones. Its *log* holds its events, and its *presence*: when it was up or down.
 
 use std::cmp::Reverse;
 
@@ -73,6 +73,7 @@ impl History {
     pub fn query_period(&self, now: Timestamp, name: Option<&HostName>, period: HistoryPeriod) -> HistoryReply {
         let mut reply = self.empty_reply(now, self.retention_hours);
         reply.without = self.unarchived_host_count();
+        // A timeline joins the data of all addresses that the host has had.
         if let Some(timeline) = name.and_then(|name| self.timelines().remove(name)) {
             let since_seconds = period.since_seconds.min(reply.since_seconds);
             reply.hosts.push(self.hourly_history(now, &timeline, HistoryPeriod { since_seconds, ..period }));
@@ -162,8 +163,8 @@ impl History {
         periods.take(REPLY_ITEMS_MAX).collect()
     }
 
-    /// The host's present state. A host that was last recorded as alive but is not in the latest sample is `unknown`.
-    /// It is `suspected` instead if this daemon expected to hear it while isolated.
+    /// The host's present state. A supposedly live host that is absent from the latest sample is `unknown`. It is
+    /// `suspected` instead if this daemon expected to hear it while cut off from its peers.
     fn latest_state(&self, ring: &HostRingBuffers) -> &'static str {
         if !ring.state.is_alive() || ring.last_step + 1 >= self.sampled_end {
             return ring.state.as_str();
@@ -206,8 +207,7 @@ impl History {
             } else if log.was_seen() {
                 self.latest_state(ring)
             } else {
-                // Omit a host that this daemon has never seen alive itself, and knows only from a peer's history.
-                // Listings and alerts use the present, and must not rest on that alone.
+                // Omit a host that only a peer's history mentions. Listings and alerts must not rest on that alone.
                 continue;
             };
             let figures = ring.values_at_step(step, self.step, self.aggregate_count);
@@ -216,7 +216,7 @@ impl History {
         hosts
     }
 
-    /// The hosts that went down between one and four days ago. Each row has no metrics, and is dated when its host was last up.
+    /// The hosts that went down one to four days ago, without metrics. Each is dated when it was last up.
     fn long_gone_hosts(&self, now: Timestamp) -> Vec<HostHistory> {
         let start = self.step_at_age(now, HistoryPeriod::DOWN_HOST_SECONDS).max(self.retention_start());
 
@@ -241,8 +241,8 @@ impl History {
         let day_before = hour.start.saturating_sub(u64::from(DAY_HOURS) * STEPS_PER_HOUR)..hour.end;
         let mut hosts = Vec::new();
         for timeline in self.timelines().values() {
-            // Show a host that was known at `step` and still has a ring, which means that it has been up within the
-            // last day. Show any other only if it was up in that hour or the 24 before.
+            // Omit hosts that were long gone at `step`: not up in that hour or the 24 before. A host that was known
+            // then and has been up within the last day is always shown.
             let is_listed = timeline.ring().is_some() && timeline.presence.start() <= step;
             if !is_listed && timeline.presence.count(day_before.clone(), Status::Up) == 0 {
                 continue;

@@ -1,13 +1,13 @@
-//! Decides which stored history a daemon continues, and what it writes when.
+//! Preserves the history across restarts, even if the clock is wrong at boot. The daemon asks this module which file to
+//! continue, and what to write after each sample.
+//!
+//! Only the wall clock tells how long the daemon was down. The daemon therefore keeps a copy of the file that it starts
+//! from, and chooses again if the clock is corrected. For example, a host boots with its clock at 1970. No file fits
+//! that date, so the last one is *set aside* and the history starts empty. When the clock is set ten minutes later, the
+//! daemon restores that file and appends those ten minutes.
 //!
 //! A file is a *snapshot* of the history, followed by a *journal* of later records. A *step* is 5 s, and a *cell* is
 //! five minutes.
-//!
-//! Only the wall clock tells how long a daemon was down, and at boot it may be wrong. The daemon therefore keeps an
-//! unchanged copy of the file that it starts from, and uses the file that fits the clock best, both at the start and
-//! after a correction. For example, a host boots with its clock at 1970 and no file fits, so the last one is *set
-//! aside* and the history starts empty. When the clock is set ten minutes later, the daemon restores that file and
-//! appends those ten minutes.
 
 use std::time::Duration;
 
@@ -67,8 +67,7 @@ pub struct Recorder {
     /// The Unix time of `started_at`, by the clock as it is now and as it was before it last jumped.
     start_wall_seconds: u64,
     start_wall_seconds_before_jump: Option<u64>,
-    /// The role under which the last daemon's file is kept: `Previous` if it was chosen at the start, and otherwise
-    /// `SetAside`. `None` if there was no current file.
+    /// Where the last daemon's file is kept, if there was one: `Previous` if it was chosen, and otherwise `SetAside`.
     latest_role: Option<FileRole>,
     /// Whether `history` continues a stored file, rather than having started empty.
     is_continued: bool,
@@ -77,7 +76,7 @@ pub struct Recorder {
     next_snapshot_step: u64,
     /// The step up to which all hosts have been written. `None` if the file needs a snapshot.
     written_end: Option<u64>,
-    /// Before this step, new events cause no record. If `written_end` is `None`, the snapshot waits for it too.
+    /// Delays the next write of new events, and the retry after a failed write, until this step.
     next_event_write_step: u64,
 }
 
@@ -120,7 +119,6 @@ impl Recorder {
                 self.oom_kills.clone_from(&file.last_record().oom_kills);
                 self.file_age_seconds = Some(self.age_at_start(file.last_record().wall_seconds));
             }
-            // Only the chosen file and the current one are copied, and only if their role changes.
             if role != new_role && (role == FileRole::Current || Some(role) == chosen) {
                 self.copies.push((new_role, file.into_bytes()));
             }
@@ -165,8 +163,8 @@ impl Recorder {
         Ok(Some((role, file.restore(empty, self.started_at, age, Some(role) == latest_role)?)))
     }
 
-    /// Detects a jump of the wall clock; call it before each sample. After a jump, it may get the kept files from
-    /// `read` and rebuild the history from the one that fits the new time best.
+    /// Detects a jump of the wall clock; call it before each sample. A jump may show that the stored history was dated
+    /// wrongly at the start. The history is then rebuilt from the kept file that fits the new time best.
     pub fn follow_clock(
         &mut self,
         now: Timestamp,
@@ -182,8 +180,8 @@ impl Recorder {
         self.start_wall_seconds_before_jump = Some(before);
         self.written_end = None;
         self.next_event_write_step = 0;
-        // Nothing is dated again if the daemon started without a current file, or if it continues a file and the jump
-        // comes after `CORRECTION_PERIOD`.
+        // Keep the history if the daemon started without a current file. Keep it too if it continues a file, and the
+        // jump comes too late to cast doubt on the start.
         if self.latest_role.is_none() || self.is_continued && elapsed > CORRECTION_PERIOD {
             return Ok(());
         }
@@ -202,7 +200,8 @@ impl Recorder {
         Ok(())
     }
 
-    /// Adds what this daemon has observed since its start to `past`. What it has fetched is fetched again.
+    /// Appends what this daemon has observed since its start to `past`, a history that was just restored from a file.
+    /// Data from peers is not copied, and will be fetched again.
     fn append_own_observations(&self, mut past: History) -> Result<History, RestoreError> {
         // The two histories number their steps differently, and `past` may know this host by an earlier id.
         let start = self.history.step_at(self.started_at);
@@ -211,8 +210,7 @@ impl Recorder {
         let Some(local_id) = self.history.contact.local_id() else { return Ok(past) };
         let local_id = self.history.logs.get(&local_id).map_or(local_id, |log| past.stored_id(local_id, &log.name));
 
-        // Log any downtime before this start. Then replay the observations as one complete journal entry (all hosts),
-        // renumbered for `past`.
+        // Log any downtime before this start. Then copy the observations by way of a journal entry.
         past.record_own_absence(local_id, new_start);
         let steps = start..self.history.sampled_end;
         let entry = self.history.encode_journal_entry(steps, new_start as i64 - start as i64, true);
@@ -226,8 +224,7 @@ impl Recorder {
             past.store_event(local_id, Event { step: new_start, kind: EventKind::Back, reason: "" });
         }
 
-        // Derive the hosts' current states last, when all events are stored. Sampling then continues, and as after a
-        // restart, hosts that appear in the next 30 s get no `joined` event.
+        // As after a restart, hosts that appear in the next 30 s get no `joined` event.
         past.adopt_logged_states();
         past.is_sampling = true;
         past.startup_end_step = past.step + STARTUP_STEPS;
@@ -250,7 +247,6 @@ impl Recorder {
             return self.snapshot(Some(Stop::Unclean));
         }
 
-        // A complete record is due if a cell has ended since `written_end`.
         let is_complete = (step + 1) / STEPS_PER_CELL > written_end / STEPS_PER_CELL;
         let has_events = self.history.oldest_unsaved_event.is_some() && step >= self.next_event_write_step;
         if !is_complete && !has_events {

@@ -1,9 +1,11 @@
-//! The last day of one host's metrics. `sampling` records this daemon's own samples, and `timeline` adds readings from
-//! peers and files.
+//! Holds the last day of one host's metrics in a fixed amount of memory, overwriting the oldest values.
 //!
 //! Each metric has a *column* of two ring buffers. One holds a sample for each *step* (5 s) of the last ten minutes.
-//! The other holds a mean and a maximum for each *cell* or *aggregate* (five minutes); its length, `aggregate_count`,
-//! is 288 for a day. The *open* cell is the unfinished one, which is computed from the samples.
+//! The other holds a mean and a maximum for each *cell* or *aggregate* (five minutes). Its length, `aggregate_count`,
+//! is 288 for a day. The *open* cell is the unfinished one.
+//!
+//! As time passes, the history calls `start_steps` to make room, and then `record_sample`. Readings from peers and
+//! files enter through `add`.
 
 use std::collections::BTreeMap;
 
@@ -44,13 +46,13 @@ pub(super) struct HostRingBuffers {
     pub first_step: u64,
     pub last_step: u64,
     pub state: RecordedHostState,
-    /// Whether the last sample showed it as suspect or dead, whatever `state` says.
+    /// Whether the daemon's table last showed it as suspect or dead. `state` follows only if that is believed.
     pub is_down_in_table: bool,
     /// The value of its seat label.
     pub seat: Option<String>,
     /// Whether it has been seen alive or found dead since this daemon was last stopped, suspended or isolated.
     pub is_tracked: bool,
-    /// Whether this daemon is or was isolated, expected to hear the host, and has not decided yet whether it is dead.
+    /// Whether this daemon expected to hear the host while cut off from its peers, and has yet to decide if it is dead.
     pub is_missing: bool,
     /// The problems that have not ended, by name.
     pub problems: BTreeMap<String, OpenProblem>,
@@ -77,7 +79,6 @@ impl HostRingBuffers {
         }
     }
 
-    /// Whether the host has lived long enough to get cells.
     pub fn has_enough_history_to_aggregate(&self) -> bool {
         self.last_step - self.first_step >= STEPS_BEFORE_FIRST_AGGREGATE
     }
@@ -245,9 +246,8 @@ impl MetricRingBuffer {
         (metric.decode_rounded(mean), metric.decode_rounded(max))
     }
 
-    /// The encoded mean and maximum of a cell. `step` is the latest step. A finished cell is read from `aggregates`.
-    /// The open cell, and any cell of a column without that buffer, is computed from the samples if they reach back to
-    /// its start.
+    /// The encoded mean and maximum of a cell. `step` is the latest step. A cell that is not stored yet is computed
+    /// from the samples, if they reach back to its start.
     pub fn aggregate(&self, metric: Metric, cell: u64, step: u64, aggregate_count: usize) -> (u8, u8) {
         let from = cell * STEPS_PER_CELL;
         let to = ((cell + 1) * STEPS_PER_CELL).min(step + 1);

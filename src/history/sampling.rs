@@ -1,15 +1,14 @@
-//! Turns samples of the host table into each host's readings, events and *presence* (when it was up or down).
+//! Records the daemon's host table in the history: each host's readings, its events, and whether it was up. The daemon
+//! calls this module once per *step* of 5 s.
 //!
-//! The daemon calls `record_host_samples` once per *step* of 5 s. Its table can show working hosts as down for two
-//! reasons, and neither may be logged as their failure.
+//! The main rule is that silence counts as a failure only if this daemon could have heard the host. It could not in two
+//! cases:
 //!
-//! After an *absence*, in which the daemon was stopped or suspended, the table says nothing about a host until that
-//! host is heard again. Only *tracked* hosts, which have been heard or found dead since, can be logged as failing here;
-//! `missing.rs` decides about the others.
+//! - This daemon was *absent*: stopped or suspended.
+//! - This host has lost its network, so all peers look dead. `self.contact` detects that if there are several peers.
 //!
-//! If this host loses its network, all peers look dead. `self.contact` detects that if there are several peers, and
-//! then confirms no failure until 30 s (`STARTUP_STEPS`) after the isolation. Hosts that the table shows as down during
-//! the isolation stop being tracked.
+//! A host is *tracked* once it has been heard or found dead since the last such interruption. This module logs the
+//! failures of tracked hosts, and `missing.rs` decides about the others.
 
 use super::event::{Event, EventKind};
 use super::log::{HostLog, SUSPENDED, UNCLEAN_STOP};
@@ -40,14 +39,15 @@ impl History {
         self.unrecorded_host_count = 0;
 
         if self.contact.latest.is_some_and(|contact| contact.is_isolated) {
+            // `is_missing` marks the untracked hosts that this daemon should be hearing. They count as peers below.
             self.mark_missing_hosts();
         }
         let live_hosts =
             self.hosts.iter().filter(|(_, ring)| (ring.is_tracked || ring.is_missing) && ring.state.is_alive());
         self.contact.start_step(self.step, live_hosts.map(|(id, _)| *id));
 
-        // `NoGpuInLab` is the lowest `NoGpu` of all live hosts. It is stored with the metrics of the `observer`, which
-        // is this host, or the first live one if this host's id is unknown.
+        // The metric `NoGpuInLab` says whether no host has a GPU available. It is stored with the `observer`: this
+        // host, or the first live one if this host's id is unknown.
         let mut observer = self.contact.local_id();
         let mut no_gpu_in_lab: Option<f64> = None;
         let mut newcomers = Vec::new();
@@ -61,8 +61,7 @@ impl History {
             if self.is_stored_under(host.id, &host.name) {
                 self.record_live_host(&host, &mut no_gpu_in_lab);
             } else {
-                // A host with a new id or name may be a known one that has changed its address, so it is recorded only
-                // after that has been checked.
+                // A known host may have changed its address, so check that before recording it.
                 newcomers.push(host);
             }
         }
@@ -71,8 +70,8 @@ impl History {
             self.record_live_host(host, &mut no_gpu_in_lab);
         }
 
-        // Judge the hosts without a sample, except during and just after a loss of this host's own network. With
-        // `true`, no peer need have been heard in the last second.
+        // Judge the hosts without a sample, unless this host's network is in doubt. `true` waives the further test that
+        // some peer was heard in the last second.
         if self.contact.confirms_failure(self.step, true) {
             self.record_missing_hosts();
             if let Some(ring) = observer.and_then(|id| self.hosts.get_mut(&id)) {
@@ -150,9 +149,8 @@ impl History {
             ring.is_tracked = false;
         }
 
-        // A shutdown is always recorded. Silence is a failure only if the host is tracked, has not shut down, and this
-        // host's network is not in doubt. With several peers, one must have been heard in the last second, unless the
-        // host was silent in the previous sample too.
+        // A shutdown is always recorded. Silence is a failure only if the host is tracked and `contact` does not doubt
+        // this host's own network. That test is stricter for a host that has only just fallen silent.
         let has_failed = ring.is_tracked
             && ring.state != RecordedHostState::Left
             && self.contact.confirms_failure(self.step, was_silent);
@@ -216,7 +214,7 @@ impl History {
         }
     }
 
-    /// Creates a host's ring buffers, and its log if it has none. Returns whether there is room.
+    /// Returns whether there is room for the host.
     fn add_host(&mut self, host: &HostView, state: &RecordedHostState) -> bool {
         if self.hosts.len() >= HOSTS_MAX {
             return false;
@@ -241,9 +239,11 @@ impl History {
         self.log_event(id, Event { step: self.step, kind, reason: &reason });
     }
 
-    /// Marks this step as down for the tracked hosts without a sample, and for all others too once the table is
-    /// *complete*: 30 s after the first peer was seen alive since the last absence. A host that vanishes from the table
-    /// while it is alive first gets 30 s to return, and is then logged as dead.
+    /// Marks this step as down for the known hosts that have no sample in it.
+    ///
+    /// If a tracked host vanishes while alive, it gets 30 s to return, and is then logged as dead. An untracked host
+    /// counts as down only once the table is *complete*. That is 30 s after this daemon first sees a peer, following
+    /// its start or an absence.
     fn record_missing_hosts(&mut self) {
         let step = self.step;
         let is_table_complete = self.table_complete_step.is_some_and(|complete| step >= complete);

@@ -1,7 +1,8 @@
-//! Summarises the use of each host and of the whole lab over a period.
+//! Tells clients how much each host, and the whole lab, was used in a period. The lab's means weight each host by its
+//! size.
 //!
-//! The period is divided into *slots*, the units in which it is stored: five minutes within the last day, and hours
-//! before that. A `Cell` holds one host's means and maxima in a slot. Durations are counted in *steps* of 5 s.
+//! The period is divided into *slots*: five minutes within the last day, and hours before that. A `Cell` holds one
+//! host's means and maxima in a slot. Durations are counted in *steps* of 5 s.
 
 use std::collections::BTreeMap;
 
@@ -24,6 +25,7 @@ const SHARE_UNCERTAINTY_MAX: f64 = 5.0;
 /// Gaps of less than a minute, such as a restart of the daemon, are not listed.
 const LISTED_GAP_STEPS_MIN: u64 = 12;
 
+/// `Load` is stored as a percentage of the cores, and `LoadAverage` in tenths of a task.
 const LOADS: [Metric; 2] = [Metric::Load, Metric::LoadAverage];
 
 /// The hosts' sums in one slot.
@@ -31,11 +33,11 @@ const LOADS: [Metric; 2] = [Metric::Load, Metric::LoadAverage];
 struct LabSlot {
     /// The readings are percentages, weighted by the size of each host.
     cell: Cell,
-    /// For each of [`LOADS`], the tasks of each host, multiplied by the steps in which it was up.
+    /// The work done, by each of [`LOADS`]. Two hosts that each run 4 tasks for 60 steps give 480.
     task_steps: [f64; 2],
     /// The most steps for which any host was observed.
     observed: u64,
-    /// Bounds on the steps in which some GPU was available: the longest time of any host, and the sum of all.
+    /// The least and the most steps in which some GPU was available. Hosts with one for 20 and 30 steps give 30 and 50.
     gpu_available: Option<(f64, f64)>,
 }
 
@@ -52,8 +54,8 @@ impl History {
         let mut lab_period_steps = 0.0;
         for (name, timeline) in self.timelines() {
             let cells: Vec<Cell> = slots.iter().map(|slot| infer_availability(timeline.read(slot))).collect();
-            // A host is `is_listed` if it has been up within the last day, and otherwise *retired*. A retired host
-            // appears only if it was up in the period, and its final outage is excluded from the lab's totals.
+            // A host that has not been up for a day is taken to be *retired*. It appears only if it was up in the
+            // period.
             let is_listed = timeline.ring().is_some();
             if !cells.iter().any(|cell| cell.up > 0 || is_listed && cell.down > 0) {
                 continue;
@@ -61,9 +63,8 @@ impl History {
 
             // A name may have logs under several ids. The first is the latest.
             let capacity = timeline.logs[0].1.capacity;
-            // The host counts as a member of the lab in the first `member_slots` slots: all of them, unless it was
-            // retired and went down for good within the period. If that was after 10 of 24 slots, the lab's totals omit
-            // its other 14, and the lab's capacity omits the host. Its own row still covers all 24.
+            // A retired host's final outage must not lower the lab's totals. If it went down for good after 10 of 24
+            // slots, only those 10 count, and the lab's capacity omits the host. Its own row covers all 24.
             let member_slots = if is_listed { cells.len() } else { slots_before_retirement(&cells) };
             if member_slots == cells.len() {
                 lab_capacities.push(capacity);
@@ -90,7 +91,7 @@ impl History {
         }
     }
 
-    /// The gaps in the records of all hosts, oldest first. This needs no readings, and so costs far less than a summary.
+    /// The gaps in the records of all hosts, oldest first. This costs far less than a summary.
     #[must_use]
     pub fn unobserved_periods(&self, now: Timestamp, period: HistoryPeriod) -> Vec<UnobservedPeriod> {
         let (steps, _) = self.steps_of_period(now, period);
@@ -222,7 +223,6 @@ impl LabSlot {
     }
 }
 
-/// The number of slots before a retired host went down for the last time.
 fn slots_before_retirement(cells: &[Cell]) -> usize {
     let end = cells.iter().rposition(|cell| cell.up > 0).map_or(0, |last_up| last_up + 1);
     if cells[end..].iter().any(|cell| cell.down > 0) { end } else { cells.len() }

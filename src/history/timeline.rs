@@ -1,8 +1,7 @@
-//! Reads and extends a host's history as one sequence, whichever store holds each part.
+//! Lets the rest of the history read and add a host's readings without knowing where they are stored.
 //!
-//! A *step* is 5 s. The ring buffers hold the last day in five-minute *cells*, and the archive holds older time by the
-//! hour. A *slot* is the unit in which a time is stored: a cell or an hour. Expiring hours move from the rings to the
-//! archive.
+//! The *rings* hold the last day in five-minute *cells*. Older readings move to the *archive*, which holds them by the
+//! hour. A *slot* is a cell or an hour, and a *step* is 5 s.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -93,8 +92,9 @@ impl History {
         cells.reduce(Cell::merge).unwrap_or_default()
     }
 
-    /// Adds readings from a peer or a file for `steps`; `read` supplies those of each slot. Call it before the host is
-    /// marked as up in `steps`, because a slot's existing readings are weighted by the steps that are marked.
+    /// Adds readings from a peer or a file for `steps`; `read` supplies those of each slot. Means are weighted by time:
+    /// 40 known steps at 10% and 20 new ones at 40% give 20%. Call it before marking the host as up in `steps`, or the
+    /// new steps would count as known too.
     pub(super) fn add_readings(&mut self, id: NodeId, steps: &Steps, read: impl Fn(&Steps) -> Readings) {
         let Some(log) = self.logs.get(&id) else { return };
         let known_steps = |part: &Steps, width| log.presence.count(slot_around(part.start, width), Status::Up);

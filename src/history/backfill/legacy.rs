@@ -1,11 +1,11 @@
-//! Backfill, the fetching of missed history from peers, in the format of daemons up to 2.1.0.
+//! Exchanges missed history with daemons up to 2.1.0, which ignore the current message format.
 //!
-//! A *fetch* asks one peer about one period. These daemons ignore the current format, so the parent module uses this
-//! one for its last request to a silent peer, and keeps to it if the peer answers. It also passes their requests here.
+//! The parent module calls this one for messages in the old format. It also tries that format after two unanswered
+//! requests, and keeps to it if the peer answers.
 //!
-//! They exchange three metrics of the last day and no events. A reply consists of *pieces* (datagrams) of *columns*. A
-//! column holds one metric of one host, as a mean and a maximum for each five-minute *cell*: 24 bytes for an hour. A
-//! *step* is 5 s.
+//! The old format carries three metrics of the last day, and no events. A *column* holds one metric of one host, as a
+//! mean and a maximum for each *cell* (five minutes). A *piece* is one datagram of columns. A *fetch* asks one peer
+//! about one period, which is counted in *steps* of 5 s. See `docs/internals/protocol.md`.
 
 use super::{FIRST_ID, Fetch, PIECE_BYTES_MAX};
 use crate::history::cell::{Reading, Readings};
@@ -23,18 +23,17 @@ const PIECES_PER_STEP_MAX: usize = 8;
 
 const METRICS: [Metric; 3] = [Metric::Load, Metric::Memory, Metric::Gpus];
 
-/// The next host, and the index of its next metric.
+/// Where a piece starts: a host, and the index of a metric.
 pub(super) type Cursor = (NodeId, u8);
 
-/// The cursor that tests whether a silent peer is older. An older daemon answers from the start. A current one ignores
-/// the request, so that it is asked again in the current format.
+/// The cursor of a first request, with a metric that does not exist. An older daemon answers from the start. A current
+/// daemon ignores the request, so that it is later asked in the better format.
 const PROBE_CURSOR: Cursor = (FIRST_ID, u8::MAX);
 
 impl History {
     pub(super) fn encode_legacy_request(&self, now: Timestamp, fetch: &Fetch) -> Vec<u8> {
-        // Ask an older daemon only about gaps that concern all hosts (`is_about_lab`), and skip the part up to
-        // `legacy_end`, which such daemons have already supplied. The other kind of fetch asks whether the peer itself
-        // was really down. It requests an empty period here, and the answer just ends the fetch.
+        // A fetch about all hosts (`is_about_lab`) skips what older daemons have already supplied. A fetch about the
+        // peer's own downtime requests an empty period, so that the answer merely ends the fetch.
         let start = if fetch.is_about_lab { fetch.steps.start.max(self.backfill.legacy_end) } else { fetch.steps.end };
         let mut out = Writer::default();
         out.array_header(3);
@@ -92,8 +91,7 @@ impl History {
         (columns, None)
     }
 
-    /// Encodes the host's id, name and state, the age of its last sample, the metric, the age of the last cell's end,
-    /// and the cells, oldest first. Returns `None` if no cell has a reading to pass on.
+    /// Returns `None` if no cell has a reading to pass on.
     fn encode_column(&self, now: Timestamp, id: NodeId, metric: Metric, steps: &Steps) -> Option<Vec<u8>> {
         let ring = self.hosts.get(&id)?;
         let log = self.logs.get(&id)?;
@@ -205,8 +203,8 @@ impl History {
         Ok(self.merge_excerpt(excerpt, &fetch.steps, Some(fetch.peer)))
     }
 
-    /// Adds `metric` to the part of `steps` that this peer has already filled. Each metric arrives in its own column,
-    /// and `merge_excerpt` would skip all but the first, because it does not replace a period in which the host is up.
+    /// Stores a host's second or third metric, wherever this peer's first column has marked the host as up.
+    /// `merge_excerpt` would skip them, because it never changes a period in which the host is known to be up.
     fn add_further_metric(&mut self, id: NodeId, fetch: &Fetch, steps: &Steps, metric: Metric, cell: (u8, u8)) {
         let Some(log) = self.logs.get(&id) else { return };
         let runs = log.presence.runs(overlap(steps, &fetch.steps));

@@ -1,16 +1,14 @@
-//! Backfill: fetches from peers the history that this daemon did not observe. See `docs/internals/protocol.md`.
+//! Fills the gaps in this daemon's history by asking its peers, so that a host that was off overnight can still show
+//! the night. The daemon calls this module after each sample. See `docs/internals/protocol.md`.
 //!
-//! Time is counted in *steps* of 5 s, and a *cell* is five minutes. A *fetch* asks one peer about one period, and only
-//! one runs at a time. There are two kinds:
+//! A *fetch* asks one peer about one period, and only one runs at a time. It asks either about all hosts (*the lab*),
+//! or about a time in which the peer itself seemed down. What a peer has observed never changes, so it is asked about
+//! each period only once.
 //!
-//! - About *the lab* (all hosts), for a gap in this daemon's *coverage*: the time for which it knows the whole lab.
-//! - About the peer itself, for a time in which the peer seemed down.
+//! A daemon passes on only what it observed itself, and no counts of logged-in users. A malicious peer can therefore
+//! falsify only its own past and the gaps of those that ask it, and only under its own name.
 //!
-//! The reply comes in *pieces* of one datagram each. A *cursor* orders them, and lets the next request resume after a
-//! loss. What a peer has observed never changes, so it is asked about each period only once.
-//!
-//! Fetched data and user counts are never passed on. A malicious member can therefore falsify only its own past and the
-//! gaps of the hosts that ask it, and only under its own name.
+//! A *step* is 5 s, a *cell* is five minutes, and a *piece* is one datagram of a reply.
 
 mod legacy;
 mod responder;
@@ -54,7 +52,7 @@ const FETCH_STEPS_MAX: u64 = 2 * STEPS_PER_HOUR;
 const FRUITLESS_FETCHES_MAX: u32 = 24;
 const SLOW_PACE_STEPS: u64 = 24;
 
-/// The next host, and its next step.
+/// The host and the step at which a piece starts. It orders the pieces, and lets a request resume after a loss.
 type Cursor = (NodeId, u64);
 
 const FIRST_ID: NodeId = NodeId::from_bytes([0; 6]);
@@ -76,7 +74,7 @@ pub(super) struct Backfill {
     /// If there was nothing to ask, the step of the next search.
     next_search_step: u64,
     fruitless_fetches: u32,
-    /// Whether no peer is left to ask about the gaps in the coverage.
+    /// Whether no peer is left to ask about all hosts.
     pub has_asked_all_peers: bool,
     /// For each peer that did not answer, the step from which it is asked again and the length of that pause.
     retries: BTreeMap<NodeId, (u64, u64)>,
@@ -98,7 +96,6 @@ impl Backfill {
     }
 }
 
-/// One question to one peer.
 #[derive(Clone, Debug)]
 struct Fetch {
     peer: NodeId,
@@ -122,7 +119,8 @@ impl History {
         local_id: NodeId,
         live_peers: impl FnOnce() -> Vec<LivePeer>,
     ) -> Option<(NodeId, BackfillMessage)> {
-        // Wait a few steps after a gap, so that the peers have sampled its end too.
+        // `coverage` is up wherever all hosts are known. Wait a few steps after a gap in it, so that the peers have
+        // sampled the gap's end too.
         let coverage = self.coverage.at(self.step);
         let is_settled = coverage.status == Status::Up && self.step >= coverage.steps.start + GAP_STEPS_MIN;
         if !is_settled || self.step < self.backfill.next_request_step {
@@ -141,8 +139,8 @@ impl History {
 
         self.backfill.fetch.as_mut()?.silent_steps += 1;
         let fetch = self.backfill.fetch.as_ref()?;
-        // Requests go out in the first, third and fourth step without an answer. A reply takes up to two steps, because
-        // both sides handle messages only when they sample.
+        // Ask in step 1 and, without an answer, again in steps 3 and 4. Steps 2 and 5 only wait. A reply takes up to
+        // two steps, because both sides handle messages only when they sample.
         let request = match (fetch.silent_steps, fetch.legacy_cursor) {
             (2 | 5, _) => return None,
             // An older daemon ignores the current format, so the last attempt uses the old one.
@@ -164,9 +162,7 @@ impl History {
         self.set_pace(&fetch);
     }
 
-    /// Chooses the next peer and period. Gaps in the coverage come first. A peer is preferred if it has been running
-    /// since the period began, and then if it is seldom down. Among equals, each host starts with its successor by id,
-    /// which spreads the requests.
+    /// Chooses the next peer and period.
     fn choose_fetch(&self, local_id: NodeId, peers: &[LivePeer]) -> Option<Fetch> {
         let candidates = peers.iter().filter_map(|peer| {
             if self.backfill.retries.get(&peer.id).is_some_and(|(retry_step, _)| self.step < *retry_step) {
@@ -180,6 +176,8 @@ impl History {
             let boot_step = self.step.saturating_sub(peer.uptime_seconds / STEP_DURATION.as_secs());
             let missed_hours = boot_step.saturating_sub(steps.start).div_ceil(STEPS_PER_HOUR);
             let up_hours = log.presence.count(0..self.step, Status::Up) / STEPS_PER_HOUR;
+            // The lowest rank wins. Gaps about all hosts come first. Then prefer a peer that booted before the period,
+            // and then one that is seldom down. Ties go to this host's successor by id, which spreads the requests.
             let rank = (!is_about_lab, missed_hours, Reverse(up_hours), peer.id < local_id, peer.id);
             Some((rank, peer.id, steps, is_about_lab))
         });
@@ -206,8 +204,8 @@ impl History {
         self.coverage.ranges(unasked, Status::Unknown).find(|gap| length(gap) >= GAP_STEPS_MIN)
     }
 
-    /// The next period in which peer `id` is not known to have been up, and which was not fetched from that peer
-    /// itself. A short period that is merely unknown does not count.
+    /// The next period to ask peer `id` about itself: it is not known to have been up, and has not reported on that
+    /// time. Short unobserved periods alone do not count.
     fn next_outage(&self, id: NodeId, peer: &HostLog) -> Option<Steps> {
         let unasked = peer.asked_about_itself.max(peer.presence.start()).max(self.retention_start())..self.step;
         let runs: Vec<_> = peer.presence.runs(unasked).collect();
@@ -285,8 +283,7 @@ impl History {
             return Ok(false);
         }
 
-        // A piece that arrives out of order waits for its turn. If an earlier one was lost, the next request resumes
-        // from the cursor.
+        // A piece that arrives out of order waits for its turn.
         let cursor = read_cursor(reader)?;
         if cursor != fetch.cursor {
             if fetch.early_pieces.len() < PIECES_PER_REQUEST_MAX {

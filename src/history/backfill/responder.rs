@@ -29,7 +29,7 @@ struct Request {
 }
 
 impl Request {
-    /// The requested period from the requester's step `start` on, converted to this daemon's steps.
+    /// The requested period from `start` on, converted to this daemon's steps.
     fn own_steps(&self, start: u64) -> Steps {
         let offset = -self.requester.step_offset;
         start.saturating_add_signed(offset)..self.steps.end.saturating_add_signed(offset)
@@ -54,7 +54,8 @@ impl History {
         if reader.uint::<u8>()? != REQUEST {
             return Err(CborError::OutOfRange);
         }
-        // The request states the requester's time since its step 0, which gives the offset between the two numberings.
+        // The request states the requester's time since its step 0. If the requester is at step 1000 and this daemon at
+        // step 400, `step_offset` is 600.
         let lead_millis = reader.uint::<u64>()? as f64 - received_at.since(self.step_zero_time).as_millis() as f64;
         let step_offset = (lead_millis / STEP_DURATION.as_millis() as f64).round() as i64;
         let requester = Recipient { step_offset, gets_user_counts: false };
@@ -117,7 +118,7 @@ impl History {
             // If the piece is full, the next one resumes within this host.
             if reached < steps.end {
                 if piece.is_empty() {
-                    // The events of one step exceed a whole piece. That step stays unknown.
+                    // The events of one step exceed a whole piece. Skip that step, or the reply would never advance.
                     let mut runs = self.logs[&id].presence.runs(steps);
                     reached = runs.find(|run| run.is_first_hand()).map_or(reached, |run| run.steps.start) + 1;
                 }
