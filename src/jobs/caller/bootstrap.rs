@@ -13,10 +13,10 @@ use crate::launch::ssh::handover::peermon_executable;
 use crate::launch::ssh::remote_shell;
 use crate::os::process::privileges;
 
-/// What `peermon hold protocol` prints. A later build that adds a version prints both.
+/// What `peermon hold protocol` prints in every build that can hold a reservation.
 pub(crate) const RESERVATION_PROTOCOL_VERSION: &str = "peermon-hold-1.";
 
-/// Printed in addition by a build whose supervisor can keep a detached job. An older one would start it as an ordinary job.
+/// Printed in addition by builds that can keep a detached job. An older build would start it as an ordinary job.
 pub(crate) const DETACH_PROTOCOL_VERSION: &str = "peermon-hold-2.";
 
 /// The line printed in place of the supervisor's greeting if no suitable program was found.
@@ -82,11 +82,10 @@ fn stat_owner_check(uid: u32) -> (&'static str, String) {
     privileges::name_of_user(uid).filter(is_shell_safe).map_or_else(|| ("%u", uid.to_string()), |name| ("%U", name))
 }
 
-/// Builds a script that executes `peermon hold ACTION` with the first executable that reports `version`, and runs
-/// `fallback_script` if there is none.
+/// Builds a script that executes `peermon hold ACTION` with the first executable that reports `version`.
 ///
-/// It tries the usual locations, and then the caller's own path. That file must have the same owner on both hosts,
-/// because anyone could create it in `/tmp`.
+/// The caller's own path is used only if the file has the same owner on both hosts, because anyone could create it in
+/// `/tmp`.
 fn build_remote_launch_script(
     version: &str,
     shared_network_owner: Option<&str>,
@@ -98,9 +97,12 @@ fn build_remote_launch_script(
     let local_executable = peermon_executable().unwrap_or_default();
     let (owner_format, owner) = stat_owner_check(fs::metadata(&local_executable).map_or(0, |metadata| metadata.uid()));
 
-    // The shell function `attempt` executes the candidate `$peermon`, or returns if it is unsuitable. `$0` is the
-    // caller's own path. In a network that its owner shares with other users, `$1` is the owner's name, which is
-    // shifted away so that `arguments` start at `$1` in either case.
+    // The finished script runs in this order:
+    //
+    // - In a shared network, read its owner's name from `$1`. Shift it away, so that `arguments` start at `$1`.
+    // - Define `attempt`, which executes `$peermon`, or returns if that is unsuitable.
+    // - Attempt the usual locations, and then the caller's own path, which is `$0`.
+    // - Run `fallback_script`.
     let exec_if_compatible_script = format!(
         r#"case $("$peermon" hold protocol </dev/null 2>&1) in (*{version}*) exec {command_prefix}"$peermon" hold {action};; esac"#
     );

@@ -38,14 +38,15 @@ const ENCLOSING_JOB_VARS: &str = "PEERMON_JOB* PEERMON_RESERVATION PEERMON_BACKG
     OMPI_MCA_orte_* TORCHELASTIC_* LOCAL_RANK GROUP_RANK LOCAL_WORLD_SIZE \
     APPTAINERENV_PEERMON_GPUS SINGULARITYENV_PEERMON_GPUS";
 
-/// MPI parameters that a job can inherit although they match `ENCLOSING_JOB_VARS`, because users set them too. If the
-/// caller is an MPI rank (`PMIX_RANK` is set), they are taken to be its launcher's, and are dropped.
+/// Exceptions to `ENCLOSING_JOB_VARS`, because users set these too. They are still dropped if the caller is an MPI
+/// rank.
 const MPI_PARAMETER_VARS: &str = "PMIX_MCA_* OMPI_MCA_orte_*";
 
 /// Any of these shows that the caller is a rank of a parallel job.
 const RANK_MARKER_VARS: &str = "LOCAL_RANK TORCHELASTIC_RUN_ID PEERMON_RANK PMI_RANK PMIX_RANK SLURM_PROCID";
 
-/// Values that peermon assigns to ranks. A single job gets the caller's, unless an enclosing job has set them.
+/// Values that tell the ranks of a training job where to meet. They are not inherited by a job on several hosts, which
+/// gets its own, or from an enclosing job.
 const DISTRIBUTED_TRAINING_VARS: &str =
     "MASTER_ADDR MASTER_PORT PET_MASTER_* PET_NNODES PET_NODE_RANK PET_LOCAL_ADDR PET_NPROC_PER_NODE";
 
@@ -153,6 +154,7 @@ impl CallerEnvironment {
     /// Reads the context of this process, which must not have started threads or changed its limits yet.
     pub fn capture(requested: &[EnvVarArg], is_multi_host_job: bool) -> Result<Self, Failure> {
         let overrides_training_vars = is_multi_host_job || env::var_os(JOB_MARKER_VAR).is_some();
+        // Forward every variable except those that describe this host, this login, or another job.
         let is_forwardable = |name: &OsStr| {
             let is_host_specific = matches_variable_list(LOGIN_SESSION_VARS, name) || is_gpu_selector(name);
             let is_mpi_setting = matches_variable_list(MPI_PARAMETER_VARS, name) && env::var_os("PMIX_RANK").is_none();

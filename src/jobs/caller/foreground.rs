@@ -83,7 +83,7 @@ impl LaunchObserver for NoopLaunchObserver {
 pub(super) struct Attempt {
     /// The hosts that failed, in order, or else the first host.
     pub outcomes: Vec<(HostView, JobOutcome)>,
-    /// Whether the start was recorded, or permitted to several ranks. Then no failure may lead to another attempt.
+    /// Whether the observer has authorised the start. Something may then have run, so no further attempt is allowed.
     pub is_committed: bool,
 }
 
@@ -106,9 +106,9 @@ pub(crate) fn run(
         matches!(outcome, JobOutcome::Detached)
             || matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_) | JobEnd::TimeLimit))
     });
-    // Release the job's grants (reservations), unless its supervisor is sure to have taken them over. That is sure only
-    // if the command ran on a single host and this process got no signal. The job must also have GPUs or be detached,
-    // because older supervisors take over only grants with GPUs, and never run detached jobs.
+    // The job's supervisor normally takes over the reservation (*grant*) and releases it. Release it here if that may
+    // not have happened: with several hosts, after a signal, or if the command never ran. An older supervisor also
+    // ignores a grant without GPUs, but never runs a detached job.
     let may_have_unheld_grant = plan.request.resources.gpus == 0 && plan.spec.detachment.is_none();
     if plan.request.hosts > 1 || !has_command_run || may_have_unheld_grant || is_signalled {
         search.requester.release(search.launcher.query(), |_| true);
@@ -202,8 +202,7 @@ fn run_single_host_job(
 
     let handle = job.handle();
     let is_committed = Cell::new(false);
-    // Only a job that needs an explicit start, such as a detached one, reaches this closure. An ordinary job starts as
-    // soon as it is ready, and is never marked as committed.
+    // Only a detached job reaches this closure. An ordinary job starts as soon as it is ready.
     let outcome = wait_for_job(job, placed_job, monitor, console, |_, supervisor| {
         if observer.try_authorize_start(std::slice::from_ref(&placed_job.host), supervisor) {
             is_committed.set(true);
@@ -253,7 +252,7 @@ pub(super) fn wait_for_job(
                     ));
                 });
             }
-            // This has no effect once the command may have started.
+            // Give up a login to a host that is down. This has no effect once the command may have started.
             Liveness::Down => handle.abandon_login(),
             Liveness::Rebooted => handle.report_reboot(),
         },

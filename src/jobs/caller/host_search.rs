@@ -1,13 +1,9 @@
-//! Finds the hosts for each attempt to start a job, and reacts to an attempt that started nothing.
+//! Keeps one bad host from failing a job. `peermon run` and the queue of detached jobs call this module to get hosts to
+//! log in to, and again if the job did not start there.
 //!
-//! `connect` returns the hosts to log in to. If the job does not start there, `recover` asks the start policy for each
-//! host's `NextStep`: retry, avoid the host (prefer others), exclude it, or give up. If the job itself may be at fault,
-//! another host must first pass a *check*, which is a login that starts nothing. For example, if lab1 lacks the
-//! program, the search goes on only if another host confirms that it could start the job.
-//!
-//! The `StartMode` says what is searching: a command that the user waits for (`Foreground`), the check of
-//! `run --detach` (`Submission`), the queue with no user present (`Queued`), or `workers`. An *optional login* goes to
-//! this machine. Its only purpose is to let a detached job outlive the session that submits it.
+//! After a failure, the search normally moves on to other hosts. If the job itself may be at fault, another host must
+//! first pass a *check*, which is a login that starts nothing. For example, if lab1 lacks the program, the search goes
+//! on only if another host confirms that it could start the job.
 //!
 //! A *sweep job* is one that may wait, and is detached or has no terminal as input. A host declines such jobs after
 //! several have failed there. See `docs/internals/dispatch.md`.
@@ -110,8 +106,8 @@ pub(crate) struct HostSearch<'a> {
     pub observer: &'a dyn LaunchObserver,
     attempts: Attempts,
     avoided_hosts: AvoidedHosts,
-    /// When the avoidance of this attempt's first host ends, as read before the login. If it has been extended by the
-    /// time the job detaches, the host has declined another job, so `peermon jobs` must keep warning about it.
+    /// Until when the user's jobs were avoiding this attempt's first host, as read before the login. A later time after
+    /// the login shows that the host has declined another job meanwhile.
     avoided_until_at_login: Option<u64>,
     /// The log of where similar jobs were sent and how they fared, which shows whether a failing host is at fault.
     placements: Placements,
@@ -159,8 +155,9 @@ impl<'a> HostSearch<'a> {
 
     /// Waits for the hosts of the next attempt.
     ///
-    /// It chooses again if another job's login was refused meanwhile, or if a queued job can wait out an outage of the
-    /// user directory (such as LDAP). It first releases its grants, but keeps its place in every queue (`|_| false`).
+    /// It chooses again if another job's login was refused meanwhile. A queued job also chooses again while the user
+    /// directory (such as LDAP) is down. Each new round releases the reservations, but keeps the job's place in every
+    /// queue (`|_| false`).
     pub fn connect(&mut self) -> Result<Vec<Connection>, GiveUp> {
         self.adopt_refused_logins()?;
         self.avoid_previous_hosts();
@@ -169,8 +166,8 @@ impl<'a> HostSearch<'a> {
         loop {
             self.report_skipped_hosts();
             let result = self.attempts.connect(&self.launcher, &mut self.requester, |ranking| {
-                // Choose no host while the user directory is still down. Every login would fail, which would send a
-                // whole sweep to this machine, because it needs no ssh.
+                // Choose no host while the user directory is still down. Every login would fail, so all queued jobs
+                // would end up on this machine, which needs no ssh.
                 if waits_for_directory && is_account_missing() {
                     return Err(Failure::new(Exit::NoEligibleHost, UNKNOWN_ACCOUNT_MESSAGE, ""));
                 }
@@ -188,8 +185,8 @@ impl<'a> HostSearch<'a> {
                 tracing::debug!("trying {}", connection.host.name);
             }
 
-            // `ssh -G`, which prints ssh's configuration, fails during an outage. If it fails in two rounds in a row
-            // although the account can be looked up, the configuration is at fault, and the login goes ahead.
+            // A broken ssh configuration can look like an outage of the directory. After one round of waiting, keep
+            // waiting only if the account is really missing.
             let is_outage_possible = !waits_for_directory || is_account_missing();
             waits_for_directory = is_outage_possible
                 && connections.iter_mut().any(|connection| self.has_met_directory_outage(connection));
@@ -214,9 +211,9 @@ impl<'a> HostSearch<'a> {
         }
     }
 
-    /// Whether a queued job should wait because `ssh -G` has failed in an outage of the user directory (such as LDAP).
-    /// An outage is assumed if the account is still missing, or if a second `ssh -G` works. Without waiting, the login
-    /// would fail too, or lose the job's environment.
+    /// Whether a queued job should wait for the user directory, because `ssh -G` (which prints ssh's configuration) has
+    /// failed. An outage is assumed if the account is missing, or if a second `ssh -G` works. Without waiting, the
+    /// login would fail too, or lose the job's environment.
     fn has_met_directory_outage(&self, connection: &mut Connection) -> bool {
         let Some(ssh) = &mut connection.ssh else { return false };
         let may_wait = self.mode() == StartMode::Queued && self.requester.may_wait() && self.was_account_known();
@@ -261,6 +258,7 @@ impl<'a> HostSearch<'a> {
         *sweep = offer.describe(clock::now(), &mut self.attempts.policy, has_evidence);
     }
 
+    /// Who is searching: a waiting user (`Foreground`), the check of `run --detach` (`Submission`), or the queue.
     fn mode(&self) -> StartMode {
         self.attempts.policy.mode()
     }
@@ -388,8 +386,9 @@ impl<'a> HostSearch<'a> {
                 outcome = self.check_host(host)?;
             }
 
-            // A host whose peermon is too old for the check gives `NoSupervisor`. Outside the foreground, it still
-            // passes if it need not write the job's log, as for a detached job on several hosts.
+            // A check needs a newer peermon than a plain job does, so `NoSupervisor` may only mean an old version.
+            // Outside the foreground, that suffices if the host need not write the log, as for a detached job on
+            // several hosts.
             let can_run_rank = self.mode() != StartMode::Foreground
                 && self.plan.spec.log().is_none()
                 && matches!(outcome, JobOutcome::NoSupervisor);
@@ -415,7 +414,7 @@ impl<'a> HostSearch<'a> {
 
     /// Starts jobs on this machine without ssh if that login was refused recently. Returns whether it made this change.
     ///
-    /// The login is optional: it only lets a detached job outlive the desktop session or service that submits it.
+    /// The login to this machine is *optional*: it only lets a detached job outlive the session that submits it.
     fn skip_refused_local_login(&self, host: NodeId) -> bool {
         let should_skip = self.launcher.local().access(host) == Some(Access::SshIfPossible)
             && (self.mode() == StartMode::Queued || !can_prompt_user())
@@ -530,6 +529,8 @@ impl<'a> HostSearch<'a> {
         }
     }
 
+    /// Applies the start policy's decision. `Wait` and `Avoid` keep the job off the host for a while, and `Exclude` for
+    /// good. `Fail` means that too many logins have failed.
     fn take_step(&mut self, FailedHost { host, kind, step, status, .. }: FailedHost) -> Result<(), GiveUp> {
         let Some(failure) = status.failure.clone() else { return Err(GiveUp::NoHost(status)) };
         if let StartFailure::FailingHost(pause, blame) = kind {

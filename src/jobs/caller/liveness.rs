@@ -1,4 +1,4 @@
-//! What gossip reports about the host of a job whose connection has gone silent.
+//! Asks the local daemon whether a job's host is down or has rebooted, when the job's connection has gone silent.
 
 use std::sync::Mutex;
 
@@ -17,7 +17,7 @@ pub(crate) enum Liveness {
     Rebooted,
 }
 
-/// Asks the local daemon on behalf of all of a command's jobs.
+/// Shares one recent host table among a command's jobs.
 pub(crate) struct HostMonitor {
     query: HostQuery,
     cache: Mutex<Option<(Vec<HostView>, Timestamp)>>,
@@ -41,7 +41,8 @@ impl HostMonitor {
             (table.map(|table| table.hosts).unwrap_or_default(), clock::now())
         });
 
-        // Allow 2 s, because uptimes are rounded down and delayed.
+        // The host has rebooted if its uptime is less than the job's age. Subtract 2 s to avoid a false alarm, because
+        // uptimes are rounded down and arrive late.
         let job_age_seconds = fetched_at.since(chosen_at).as_secs().saturating_sub(2);
         match hosts.iter().find(|view| view.id == host) {
             Some(view) if !view.state.is_available() => Liveness::Down,

@@ -1,9 +1,8 @@
-//! Turns the user's request (`JobPlan`) into a job for one chosen host (`PlacedJob`). This decides how
-//! much of the environment the job gets, which reservation it takes over, and whether it starts through ssh.
+//! Turns the user's request into a job for one chosen host, just before each login. This decides how much of the
+//! environment the job gets, which reservation it takes over, and whether it starts through ssh.
 //!
 //! The environment can hold secrets. By default, a login to another account or to an untrusted host name therefore gets
-//! only a minimal one, and the user gets a *notice*. A *sweep*, which is a series of similar jobs, can share its
-//! warnings so that they are not repeated for each job.
+//! only a minimal one, and the user gets a *notice*.
 
 use std::ffi::OsString;
 use std::net::TcpListener;
@@ -52,7 +51,7 @@ pub(crate) struct JobPlan {
     pub has_concurrent_logins: bool,
     /// Whether the job avoids hosts on which the user's jobs keep failing.
     pub is_sweep_job: bool,
-    /// Whether the user reads the warnings of many such commands in one place.
+    /// Whether this job is one of many similar ones (a *sweep*) whose warnings the user should see only once.
     pub shares_warnings: bool,
     /// Whether the user may be watching the job's output, on a terminal or in a log.
     pub needs_unbuffered_output: bool,
@@ -140,6 +139,7 @@ impl JobPlan {
         check
     }
 
+    /// Completes the job's description for the host of `connection`. It starts nothing, but may print the notice.
     fn place(
         &self,
         id: JobId,
@@ -190,17 +190,17 @@ impl JobPlan {
             sweep: self.is_sweep_job.then_some(sweep),
             ..self.spec.clone()
         };
-        // Over ssh, describe the command's files, so that the target can compare its copies with them. Without ssh, a
-        // foreground job on a single host is never declared lost, however long it is silent.
+        // Over ssh, describe the command's files, so that the target can compare its copies. A local foreground job on
+        // one host is never declared lost, because its silence only means that one side is suspended.
         if matches!(transport, Transport::Ssh(_)) {
             spec.program_files = program_files::describe(&spec);
         } else if self.request.hosts == 1 && spec.detachment.is_none() {
             spec.lost_after = NEVER_LOST;
         }
 
-        // A detached job also logs the notice, because its submission may have checked another host. A login that is
-        // known to use another account is exempt. A job on several hosts logs `log_notice`, and any other
-        // `spec.log_warning`.
+        // A detached job's submitter may not have seen the notice, so it also goes into the job's log. It is omitted if
+        // the login is known to use another account. With several hosts, `ranks` logs it; otherwise the supervisor
+        // does.
         let log_notice = restriction
             .as_ref()
             .filter(|restriction| restriction.is_temporary || restriction.account == LoginAccount::Own)
@@ -208,9 +208,7 @@ impl JobPlan {
         if let Some(Detachment::Job { host: name, .. }) = &mut spec.detachment {
             *name = Some(host.name.clone());
             spec.log_warning.clone_from(&log_notice);
-            // Without ssh, a queued job may be unable to get its submitter's limits, priority or groups. `parts` names
-            // those that it inherits from the queue instead. This overwrites no notice, because only a job that starts
-            // through ssh has a `restriction`.
+            // Without ssh there is no notice, but a queued job may lack its submitter's limits, priority or groups.
             if let (Transport::Local(_), Some(parts)) = (&transport, &self.context.local_shortfall) {
                 spec.log_warning = Some(format!("the job got these from the shell that started your queue: {parts}"));
             }

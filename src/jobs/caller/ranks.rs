@@ -90,7 +90,8 @@ fn start_rank(
     Ok(handle)
 }
 
-/// Returns the failures in order (rank 0's success if there are none), and whether the start was permitted.
+/// Starts the ranks once all are ready, and waits for their end. Returns the failures in order, or rank 0's success if
+/// none failed. The flag says whether the ranks were told to start.
 fn supervise_ranks(
     jobs: &[JobHandle],
     hosts: &[HostView],
@@ -111,7 +112,6 @@ fn supervise_ranks(
             Event::Ready(offered_port, owner) => {
                 unready_rank_count -= 1;
                 port = port.or(offered_port);
-                // When the last rank is ready, the observer decides whether all start or all are stopped.
                 if let Some(port) = port
                     && unready_rank_count == 0
                     && !is_stopping
@@ -142,7 +142,7 @@ fn supervise_ranks(
                 }
                 is_stopping = true;
 
-                // This rank never started, but others may have, so the outcome must not claim that nothing ran.
+                // These two outcomes would tell the user that nothing ran. After the start, other ranks may have run.
                 let is_partly_started =
                     has_started && matches!(outcome, JobOutcome::Interrupted | JobOutcome::StaleConnection);
                 failures.push((rank, if is_partly_started { JobOutcome::Disconnected } else { outcome }));

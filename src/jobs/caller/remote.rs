@@ -187,7 +187,7 @@ pub(crate) struct RemoteJob {
     ssh_messages: SshMessages,
     shares_connection: bool,
     was_ssh_prompt_allowed: bool,
-    /// Whether the command is known not to have started, although the supervisor has greeted.
+    /// Whether the supervisor is known to wait for `Start`, which has not been sent. The command cannot have run yet.
     is_awaiting_start_command: bool,
 }
 
@@ -380,7 +380,8 @@ impl RemoteJob {
         })
     }
 
-    /// Returns `None` while it is still worth waiting for the host to confirm the end of a stopped job.
+    /// Gives up on a stopped job whose end is not confirmed in time, or whose output is blocked. Returns `None` until
+    /// then.
     fn outcome_if_stop_is_overdue(
         &self,
         signal: Signal,
@@ -395,8 +396,8 @@ impl RemoteJob {
             return None;
         }
 
-        // Blocked output keeps the reader from seeing the confirmation, and an unstarted command leaves nothing
-        // running, so both count as cancelled. Otherwise the host has failed to confirm, and the job may still run.
+        // `TimedOut` means that the job may still run. It does not apply if the command never started, or if blocked
+        // output merely hides the confirmation.
         if is_writing || self.is_awaiting_start_command {
             Some(JobOutcome::Cancelled(signal))
         } else {
@@ -413,12 +414,11 @@ impl RemoteJob {
         let _ = self.control_sender.send(message);
     }
 
-    /// How long a login may stay silent: `lost_after` plus 10 s for a worker, and plus 120 s for another job whose ssh
-    /// may prompt. Any other job gets 120 s in all.
+    /// How long a login may stay silent.
     fn login_timeout(&self) -> Duration {
         let base_timeout = match self.spec.role {
             JobRole::Worker { .. } => WORKER_LOGIN_TIMEOUT,
-            // Return without adding `lost_after`: no user is typing, and the job's grant has expired by then.
+            // No user is typing a password, so add nothing: the job's reservation has expired by then.
             JobRole::Single | JobRole::Rank { .. } if !self.was_ssh_prompt_allowed => return JOB_START_TIMEOUT,
             JobRole::Single | JobRole::Rank { .. } => JOB_START_TIMEOUT,
         };
@@ -442,7 +442,7 @@ impl RemoteJob {
     }
 }
 
-/// Whether the command waits for [`JobHandle::start`], whatever the supervisor's version.
+/// Whether someone must call [`JobHandle::start`]. Other jobs start as soon as they are ready.
 fn needs_explicit_start(spec: &JobSpec) -> bool {
     matches!(spec.role, JobRole::Rank { .. }) || spec.detachment.is_some()
 }

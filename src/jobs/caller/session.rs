@@ -1,4 +1,5 @@
-//! The session of one job: an ssh process, a channel of a connection that an earlier job has left, or a local supervisor.
+//! Opens and closes the link to a job's supervisor: a new ssh, a connection that an earlier job has left, or a local
+//! child process.
 
 use std::io::{self, PipeReader, PipeWriter};
 use std::net::Shutdown;
@@ -87,12 +88,10 @@ impl Session {
         }
     }
 
-    /// Ends the session and returns ssh's exit code, or `None` if there is none, as for a local supervisor. Unless the
-    /// session `is_abandoned`, it first gets time to end by itself. Its connection stays in the pool only if the code
-    /// is 0.
+    /// Ends the session and returns ssh's exit code, if there is one. Unless the session `is_abandoned`, it first gets
+    /// time to end by itself. Its connection stays in the pool only if the code is 0.
     ///
-    /// `wait_for_eof` waits briefly for the end of the error stream. That end shows that ssh or the supervisor has
-    /// finished, and that its last messages have been read.
+    /// `wait_for_eof` waits briefly for the end of the error stream, so that the last messages are read.
     pub fn close(self, is_abandoned: bool, wait_for_eof: impl Fn()) -> Option<i32> {
         let (code, slot) = match self {
             Self::Login(mut ssh, slot) => {
@@ -100,7 +99,8 @@ impl Session {
                     wait_for_eof();
                 }
 
-                // HUP lets ssh restore the terminal if it is prompting. Under nohup only KILL works.
+                // HUP lets ssh restore the terminal if it is prompting. Under nohup only KILL works, which follows
+                // after a second wait.
                 let _ = kill(Pid::from_raw(ssh.id().cast_signed()), Signal::SIGHUP);
                 // A master keeps the stream open until the host confirms the end of the session.
                 if is_abandoned && let Some(slot) = &slot {
@@ -127,6 +127,7 @@ impl Session {
         };
 
         if let Some(slot) = slot {
+            // A master can hold the error stream open too, so wait once more after deciding about its connection.
             if code != Some(0) {
                 slot.close_connection();
             }

@@ -21,6 +21,7 @@ impl StartFailure {
             },
             // ssh was killed.
             JobOutcome::NotConnected { code: None, .. } | JobOutcome::Interrupted => Self::Temporary,
+            // This is not ssh's own error code, so the host's shell is assumed to have failed.
             JobOutcome::NotConnected { .. } => Self::HostFault,
             JobOutcome::StaleConnection => Self::StaleConnection,
             JobOutcome::LoginTimedOut => Self::LoginHung,
@@ -28,6 +29,7 @@ impl StartFailure {
             JobOutcome::Ended(end) => match end {
                 JobEnd::ResourcesTaken(_) => Self::Temporary,
                 JobEnd::NotReserved(_) => Self::NotHeld,
+                // A peermon that is killed at logout cannot keep a detached job.
                 JobEnd::KilledAtLogout => Self::NoPeermon,
                 JobEnd::SetupFailed(_) => Self::HostFault,
                 JobEnd::NoDirectory(_)

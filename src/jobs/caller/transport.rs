@@ -69,7 +69,6 @@ fn nice_increment(requested: u8) -> u8 {
     requested.saturating_sub(inherited.try_into().unwrap_or(0))
 }
 
-/// The ssh command for one job.
 pub(super) struct SshTransport {
     ssh: SshCommand,
     config: EffectiveConfig,
@@ -84,7 +83,7 @@ pub(super) struct SshTransport {
 }
 
 impl SshTransport {
-    /// Adapts `connection` to a job. `forwards` are the values of `-L`, and `has_concurrent_logins` says that other logins are starting too.
+    /// Adapts `connection` to a job. `forwards` are the values of `-L`.
     pub fn new(connection: SshConnection, forwards: &[OsString], has_concurrent_logins: bool) -> Self {
         let SshConnection { command: ssh, config, pooled: pooled_connection, .. } = connection;
         let config = config.unwrap_or_else(|| ssh.effective_config());
@@ -120,7 +119,8 @@ impl SshTransport {
             (true, "PermitLocalCommand=no"),
             (true, "ForwardX11=no"),
             (!has_forwards, "ClearAllForwardings=yes"),
-            // ssh cannot clear only the configured forwardings, but a port in use must not fail the job.
+            // A busy port of `-L` should fail the login. The option also covers the forwardings in ssh's configuration,
+            // which must not fail the job, so it is off if there are any.
             (!forwards.is_empty() && config.has_port_forwards, "ExitOnForwardFailure=no"),
             (!forwards.is_empty() && !config.has_port_forwards, "ExitOnForwardFailure=yes"),
             // A shared connection would keep the port after the job has ended.

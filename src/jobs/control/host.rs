@@ -103,8 +103,8 @@ impl LocalJobs<'_> {
         self.stores.iter().find(|store| nfs::exists(&store.dir(id))).unwrap_or(&self.stores[0])
     }
 
-    /// Finds out whether the job has ended. If its owner has died without recording an end, this records the job as
-    /// lost, or as cancelled if the user has requested that.
+    /// Finds out whether the job has ended. A job whose owner has died is recorded as lost, or as cancelled if the user
+    /// has requested that.
     fn check(&self, TargetJob { id, owner, .. }: &TargetJob) -> Outcome {
         let Some(owner) = owner else {
             return if has_processes(*id) { Outcome::Running } else { Outcome::Gone };
@@ -114,11 +114,11 @@ impl LocalJobs<'_> {
         let is_running = owner.is_running();
         let store = self.store_containing_job(*id);
         match store.progress(*id) {
-            // A recorded end is the answer, unless it is a presumed `lost` and the owner still runs.
+            // Trust a recorded end. The exception is `lost`, which is only a guess that a running owner disproves.
             Ok(JobProgress::Ended(_, end)) if end.state != JobState::Lost || is_running != Some(true) => {
                 Outcome::Ended(end)
             }
-            // An owner that has lost access to the home, as with an expired ticket, still knows the result.
+            // The owner runs. It may know an end that it could not write, as after its Kerberos ticket expired.
             Ok(_) | Err(RecordError::Missing | RecordError::Io { .. }) if is_running == Some(true) => {
                 owner.unsaved_end().map_or(Outcome::Running, Outcome::Ended)
             }
@@ -128,6 +128,7 @@ impl LocalJobs<'_> {
                 Outcome::Failed(format!("the login reached {} instead of {}", local_hostname(), owner.host))
             }
             _ => {
+                // The owner has died without recording an end.
                 let end = EndRecord::now(JobState::Lost, None, Some(lost_job_reason(owner)));
                 let end = store.apply_cancel_request(*id, end);
                 // If this fails, the next check reaches the same conclusion.
@@ -165,7 +166,8 @@ impl LocalJobs<'_> {
                 continue;
             }
 
-            // An owner that was killed can leave processes, which only the daemon knows.
+            // An owner that was killed can leave processes, which only the daemon knows. If the request names that
+            // owner, the job goes into both lists, so that its end is recorded too.
             if !is_signalled {
                 jobs_without_owner.push(id);
             }

@@ -1,4 +1,4 @@
-//! Copies a log that may still be growing.
+//! Reads a job's log, which may still be growing: for `peermon logs`, and for the last line in the job's record.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -16,15 +16,15 @@ const BLOCK_BYTES: u64 = 16 * 1024;
 
 const LAST_LINE_CHARS_MAX: usize = 200;
 
-/// Copies the file at `path` or its last lines, and what is appended to it until `should_keep_following` returns false. A file
-/// that has been truncated is read from its start again.
+/// Copies the file at `path` or its last lines, and then follows it until `should_keep_following` returns false. A
+/// truncated file is read from its start again.
 pub(crate) fn copy_and_follow(
     path: &Path,
     last_lines: Option<u64>,
     output: &mut impl Write,
     mut should_keep_following: impl FnMut() -> bool,
 ) -> io::Result<()> {
-    // Ignore errors here; the loop reports an unreadable file.
+    // An error can be ignored here, because the loop opens the file again and reports it.
     let mut offset = last_lines.and_then(|count| offset_of_last_lines(path, count).ok()).unwrap_or(0);
     loop {
         // Asked first, so that the last pass sees the last line.

@@ -29,10 +29,11 @@ enum Request {
     Jobs { action: Action, jobs: Vec<TargetJob>, store: OsString, daemon: Option<DaemonLocator> },
     /// The reply is the file, and whatever is appended to it while `writer` runs.
     Log { path: OsString, writer: Option<HostProcess> },
-    /// Like [`Request::Log`], for the last lines. It is separate because an older peermon would ignore a new field.
+    /// Like [`Request::Log`], for the last lines. As a field of `Log`, `lines` would be ignored by an older peermon,
+    /// which would send the whole file.
     LogTail { path: OsString, writer: Option<HostProcess>, lines: u64 },
-    /// The reply is the host's note about a running job, if it has one. With the `pid` of the job's supervisor, it is
-    /// [`LiveDetails`] as JSON, except from an older peermon.
+    /// The reply is the job's *note*, if any: a line that explains why it is still running. With the `pid` of the job's
+    /// supervisor, the reply is [`LiveDetails`] as JSON, except from an older peermon.
     Note { id: JobId, pid: Option<u32> },
 }
 
@@ -49,7 +50,6 @@ pub(crate) enum Action {
     Cancel,
 }
 
-/// A job to act on.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct TargetJob {
     pub id: JobId,
