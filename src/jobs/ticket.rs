@@ -1,7 +1,7 @@
-//! The *ticket* with which the submitting side passes a job's reservation to the target host.
+//! Tells a job's host which reservation belongs to the job.
 //!
-//! The target's daemon has *granted* the resources for a short time. With the ticket, the job asks it to *hold* them
-//! until the job ends.
+//! The host first *grants* resources to the submitting side, for a short time. That side describes the grant in a
+//! *ticket*, and sends it with the job. The job uses the ticket to *hold* the resources until it ends.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +12,6 @@ use crate::model::job::{HeldJob, JobId, JobRequest, Resources};
 use crate::model::reservation::HoldReservationRequest;
 use crate::os::entropy;
 
-/// Describes a job and its grant to the target host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ReservationTicket {
     #[serde(flatten)]
@@ -60,14 +59,15 @@ impl ReservationTicket {
     pub fn new(daemon: DaemonLocator, job: HeldJob, grant: Option<GrantedReservation>, by_uuid: bool) -> Self {
         let job = HeldJob { resources: grant.map(|grant| grant.resources).unwrap_or_default(), ..job };
         let request = grant.map_or_else(entropy::random_u64, |grant| grant.claim.request);
-        // Without GPUs, all three are 0. The bit `JOB_SLOT` is not a GPU, but the right to start a job on the host.
+        // A grant without GPUs may still have the bit `JOB_SLOT`, which only permits a start. All three values are then
+        // 0.
         let (acceptable_gpus, count, devices) = grant
             .filter(|grant| grant.gpu_mask & !Claim::JOB_SLOT != 0)
             .map_or((0, 0, 0), |grant| (grant.claim.fitting, grant.claim.count, grant.gpu_mask));
         Self { daemon, request, acceptable_gpus, count, devices, by_uuid, job }
     }
 
-    /// A ticket that reserves nothing. Older callers send no ticket for a job without GPUs.
+    /// Stands in for the ticket that older callers omit if a job has no GPUs.
     pub(super) fn default_for_older_caller(daemon: DaemonLocator) -> Self {
         Self::new(daemon, job_of_older_caller(), None, false)
     }
@@ -134,7 +134,8 @@ impl ReservationTicket {
 
     /// The request of a running job, which also restores its reservation after a restart of the daemon.
     pub(super) fn renewal_request(&self, age_seconds: u32) -> HoldReservationRequest {
-        // A mask of zero would mean that the job has not started, so a job without GPUs sends the job slot's bit.
+        // The daemon takes a mask of zero to mean "not started", so a job without GPUs sends `JOB_SLOT` as a
+        // placeholder.
         let active_gpu_mask = if self.has_gpus() { self.devices } else { Claim::JOB_SLOT };
         HoldReservationRequest { active_gpu_mask, age_seconds, ..self.hold_request() }
     }

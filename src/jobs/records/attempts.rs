@@ -1,7 +1,8 @@
-//! The attempts of a job with `--retries`. Each is a job of its own, and a rerun of the previous one.
+//! Tracks whether a job with `--retries` may get another attempt. Each attempt is a job of its own, and a rerun of the
+//! previous one.
 //!
-//! The *runner* is the process that serves the user's queue on the submitting host. A *retry mark*, the empty file
-//! `retries/HOST/ID`, exists until the runner decides whether another attempt follows.
+//! The *runner*, the process that serves the user's queue on the submitting host, decides whether another attempt
+//! follows. Until it has decided, the job has a *retry mark*: the empty file `retries/HOST/ID`.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -66,8 +67,7 @@ impl JobStore {
             && self.cancel_request(record.id).is_none()
     }
 
-    /// The retry that follows `record`. A rerun by the user does not count, because it starts again with the first
-    /// attempt.
+    /// The retry that follows `record`. A rerun by the user has the number 1, and is no retry.
     pub fn next_attempt(&self, record: &JobRecord) -> Option<JobRecord> {
         if !record.has_retries_left() {
             return None;

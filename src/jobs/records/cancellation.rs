@@ -1,8 +1,7 @@
-//! Records the cancellation of a detached job by linking or renaming an existing file, which works on a full disk.
+//! Records that the user has cancelled a detached job, even if the disk is full.
 //!
-//! For a started job, `job.json` is linked as `cancel`. If the job has one host, its *owner* (the process that records
-//! its end) polls for that file. For a waiting job whose end cannot be written, `job.json` is linked as `start.json`. A
-//! job starts only by creating that file, so this one never does.
+//! A full disk has no room for a new file. These functions therefore only give an existing file of the job's record
+//! another name, and that name carries the message.
 
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
@@ -31,17 +30,19 @@ const SPARE_FILE: &str = "messages";
 /// On NFS, each look for a request costs a round trip.
 const REQUEST_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The user's request to stop a job that has started.
+/// The user's request to stop a job that has started. The request is the file `cancel`, whose content is irrelevant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CancelRequest {
     Pending,
-    /// The job's host has refused the login. It is not retried automatically, which could lock the account.
+    /// The job's host has refused the login that would deliver the request. Only the user may try again, because
+    /// repeated refusals could lock the account.
     Refused,
 }
 
 impl JobStore {
-    /// Cancels a waiting job on a full disk, by making its `job.json` the `start.json`. Returns false if it has already
-    /// started or ended.
+    /// Cancels a waiting job on a full disk. Returns false if it has already started or ended.
+    ///
+    /// A job starts only by creating `start.json`. This prevents the start by giving that name to `job.json`.
     pub fn cancel_in_place(&self, id: JobId) -> io::Result<bool> {
         let job = self.file(id, JOB_FILE);
         let start = self.file(id, START_FILE);
@@ -89,7 +90,7 @@ impl JobStore {
         Some(if exists(REFUSAL_FILE) { CancelRequest::Refused } else { CancelRequest::Pending })
     }
 
-    /// Turns `lost` into `cancelled` if the user has cancelled the job, because its owner may have died before recording that.
+    /// Turns `lost` into `cancelled` if the user has cancelled the job, which may have died before recording that.
     pub fn apply_cancel_request(&self, id: JobId, end: EndRecord) -> EndRecord {
         let is_cancelled = end.state == JobState::Lost && self.cancel_request(id).is_some();
         if is_cancelled { EndRecord { state: JobState::Cancelled, ..end } } else { end }
@@ -100,8 +101,8 @@ impl JobStore {
         lock::try_acquire(&self.file(id, JOB_FILE))
     }
 
-    /// Signals this process, the job's owner, once the job has a request. With a shared home, cancelling thus needs no
-    /// login.
+    /// Signals this process once the job has a request. The process that runs a job on one host calls this, so that
+    /// with a shared home, cancelling needs no login.
     pub fn watch_cancel_request(self, id: JobId) {
         threads::spawn(move || {
             while self.cancel_request(id).is_none() {

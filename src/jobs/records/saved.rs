@@ -1,7 +1,6 @@
-//! Keeps the *submissions* (command line and environment) that `rerun` may need, in `saved/ID`. An environment may hold
-//! secrets, so a submission is removed when its job succeeds, or a week after any other end.
+//! Keeps the *submission* (command line and environment) of a detached job in `saved/ID`, for reruns and retries.
 //!
-//! `saved/next-scan` has the Unix time before which none expires, so that most commands read only that file.
+//! An environment may hold secrets, so a submission is removed when its job succeeds, or a week after any other end.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -22,10 +21,11 @@ const KEEP_SECONDS: u64 = 7 * 24 * 3600;
 /// Scans are at most this far apart, because without a shared home a job's end can become known here much later.
 const SCAN_INTERVAL_MAX_SECONDS: u64 = 24 * 3600;
 
+/// Holds the Unix time of the next scan for expired submissions, so that most commands read only this file.
 const NEXT_SCAN_FILE: &str = "next-scan";
 
 impl JobStore {
-    /// Keeps the encoded submission of a job, before its record is created. Syncs it only if retries remain.
+    /// Call this before the job's record is created. Syncing is slow, so it is done only if a retry may need the file.
     pub fn save_submission(&self, record: &JobRecord, bytes: &[u8]) -> io::Result<()> {
         let path = self.saved_path(record.id);
         atomic_file::create_parent_dirs(&path)?;
@@ -81,15 +81,14 @@ impl JobStore {
         );
     }
 
-    /// Removes the job's submission and returns `None` if it has expired. Otherwise returns the Unix time of its
-    /// expiry, or `u64::MAX` if that is not known yet.
+    /// Returns the Unix time at which the job's submission expires. An expired one is removed, and gives `None`.
     pub(super) fn expire_saved_submission(&self, id: JobId) -> Option<u64> {
         self.remove_if_due(id, &self.progress(id))
     }
 
     fn remove_if_due(&self, id: JobId, progress: &Result<JobProgress, RecordError>) -> Option<u64> {
-        // 0 means at once. The week counts from the later of the end's own time and its file's, because clocks may
-        // differ.
+        // 0 means now, and `u64::MAX` means not known yet. Clocks may differ, so the week counts from the job's end or
+        // from the writing of that end, whichever is later.
         let expires_at = match progress {
             Ok(JobProgress::Ended(_, end)) if end.state != JobState::Done => {
                 end.at.max(self.end_stored_at(id, end).as_secs()).saturating_add(KEEP_SECONDS)

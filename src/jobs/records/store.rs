@@ -38,7 +38,7 @@ const TEMP_DIR_PREFIX: &str = ".scratch-";
 /// A scratch directory of this age was left by a process that died.
 const TEMP_DIR_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// On NFS every file costs a round trip, so up to this many threads read, each at least this many records.
+/// On NFS every file costs a round trip, so several threads read the records.
 const READER_THREADS_MAX: usize = 8;
 const RECORDS_PER_THREAD_MIN: usize = 32;
 
@@ -50,7 +50,6 @@ pub(crate) struct JobStore {
     pub(super) cached_time: OnceLock<Option<Duration>>,
 }
 
-/// Everything that a record says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StoredJob {
     pub record: JobRecord,
@@ -105,6 +104,7 @@ impl JobStore {
         let reason = match read_file::<JobRecord>(&path)? {
             Some(record) if record.id == id => return Ok(record),
             Some(record) => format!("it describes job {}", record.id),
+            // A cancellation on a full disk may have renamed `job.json` to `start.json`.
             None if self.dir(id).exists() => match self.read_cancelled_in_place(id) {
                 Some((record, _)) => return Ok(record),
                 None => "the file is missing".to_owned(),
@@ -177,8 +177,8 @@ impl JobStore {
         create_file(&self.dir(id).join(START_FILE), &StartOrEndRecord::Ended(end.clone()))
     }
 
-    /// Ends waiting job `id` by linking the `start.json` that ended `original`. [`Self::sync_shared_end`] makes this
-    /// durable.
+    /// Gives waiting job `id` the same end as `original`, which never started. The two share one file, so cancelling
+    /// many jobs needs only one [`Self::sync_shared_end`].
     pub fn share_end_before_start(&self, original: JobId, id: JobId) -> io::Result<()> {
         fs::hard_link(self.dir(original).join(START_FILE), self.dir(id).join(START_FILE))
     }
@@ -187,7 +187,8 @@ impl JobStore {
         File::open(self.dir(original).join(START_FILE))?.sync_all()
     }
 
-    /// Records a started job's end. An existing end is replaced only if it is `lost`, which may be a guess.
+    /// Records a started job's end. The first end stays, unless it is `lost`: another process may only have assumed
+    /// that.
     pub fn end(&self, id: JobId, end: &EndRecord) -> io::Result<()> {
         let path = self.dir(id).join(END_FILE);
         let is_lost = |end: &EndRecord| end.state == JobState::Lost;

@@ -28,9 +28,10 @@ impl JobStore {
         modification_time(&directory.metadata().ok()?)
     }
 
-    /// Notes that the user has seen how a job ended. Only the first time counts.
+    /// Notes when the user first saw how a job ended. Commands that select jobs by name use this to tell new results
+    /// from old ones.
     pub fn mark_shown(&self, record: &JobRecord) {
-        // A record without a store time comes from an earlier release, and already counts as shown.
+        // A record from an earlier release has no store time, and already counts as shown.
         if record.store_time().is_none() {
             return;
         }
@@ -44,8 +45,7 @@ impl JobStore {
             return;
         }
 
-        // Failing to write the mark is harmless. The result then counts as unseen, so the job's name still selects it,
-        // and no failure is hidden.
+        // Without the mark, the result counts as unseen, so no failure is hidden.
         ignore_error(
             "mark the result as shown",
             File::options().write(true).create_new(true).mode(0o600).open(self.dir(record.id).join(SHOWN_FILE)),

@@ -1,11 +1,10 @@
-//! Remembers the hosts that *decline* a user's jobs for a while, because several have failed there. The host search
-//! writes one file per host, in `avoided` below the job records. If a write fails, the host is asked again.
+//! Lets a user's jobs skip a host on which they keep failing, without logging in to it first.
 //!
-//! Suppose that lab3 declines a job for three minutes. The user's other sweep jobs skip lab3 without logging in until
-//! the entry's `until`, which is at most a minute away. The entry stays *recent* for 30 minutes after that, and
-//! `peermon jobs` warns of it for a day. A foreground job that succeeds on lab3 removes the entry.
+//! After several quick failures, a host *declines* the user's jobs for a while. The job that gets this answer stores it
+//! here, in one file per host. Later unattended jobs read the file, and skip the host until the time `until`, which is
+//! at most a minute away. `peermon jobs` warns about the host for a day.
 //!
-//! A host that cannot start a queued job may also get an entry, without a pause.
+//! A foreground job that succeeds on the host removes the entry. If a write fails, the host is simply asked again.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -25,10 +24,10 @@ use crate::scheduler::dispatch::avoidance::Avoidance;
 use crate::scheduler::dispatch::start_policy::NextStep;
 use crate::scheduler::dispatch::streak::Blame;
 
-/// How long a host is reported after a job last avoided it: until the next morning.
+/// How long the warning lasts after `until`, so that the user sees it the next morning.
 const REPORT_SECONDS: u64 = 24 * 3600;
 
-/// The directory of the files. It is `None` if the job records cannot be opened; nothing is then read or written.
+/// The directory of the files, or `None` if the job records cannot be opened.
 pub(crate) struct AvoidedHosts(Option<PathBuf>);
 
 #[derive(Serialize, Deserialize)]
@@ -48,7 +47,8 @@ impl AvoidedHosts {
         Self(Some(store.path().join("avoided")))
     }
 
-    /// Notes that the host declines jobs for `pause`.
+    /// Notes that the host declines jobs for `pause`, which is zero if it merely could not start a queued job. `blame`
+    /// says how sure it is that the host is at fault.
     pub fn add(&self, host: &HostView, cause: &str, pause: Duration, blame: Blame) {
         let previous = self.get(host.id).unwrap_or_default();
         let state = previous.after_decline(wall_clock(), pause, blame);
@@ -73,15 +73,15 @@ impl AvoidedHosts {
         }
     }
 
-    /// Ends the warning about a host that has started a detached job. A recent entry is only marked, because that job
-    /// may still fail.
+    /// Ends the warning about a host that has started a detached job.
     ///
-    /// `until_at_login` is [`Avoidance::until`] from before the job was sent. If the entry has a later one, the host
-    /// has declined another job meanwhile, and nothing changes.
+    /// `until_at_login` is the entry's `until` from before the job was sent.
     pub fn mark_used(&self, host: NodeId, until_at_login: Option<u64>) {
         match self.read(host) {
+            // The host has declined another job meanwhile.
             Some(entry) if Some(entry.state.until) > until_at_login => {}
             Some(entry) if !entry.state.is_recent(wall_clock()) => self.remove(host),
+            // Keep an entry of the last 30 minutes, because the job may still fail.
             Some(mut entry) if !entry.state.is_used => {
                 entry.state.is_used = true;
                 self.write(host, &entry);
@@ -94,16 +94,16 @@ impl AvoidedHosts {
         let _ = self.file(host).map(fs::remove_file);
     }
 
+    /// The hosts whose entry is *recent*: its `until` is less than 30 minutes ago, or still to come.
     pub fn declining_hosts(&self) -> BTreeSet<NodeId> {
         self.entries().filter(|(_, entry)| entry.state.is_recent(wall_clock())).map(|(host, _)| host).collect()
     }
 
-    /// The hosts that are not yet due to be asked again, each with a `NextStep::Avoid` until then, and the cause.
+    /// The hosts to skip now, each with the remaining time and the cause.
     pub fn current(&self) -> Vec<(NodeId, NextStep, String)> {
         self.entries().filter_map(|(host, entry)| Some((host, entry.state.step(wall_clock())?, entry.cause))).collect()
     }
 
-    /// One line for each host that was avoided recently.
     pub fn warnings(&self) -> Vec<String> {
         let describe = |AvoidedHost { host, cause, state }| {
             let line = format!("your jobs have been avoiding {host}: {cause}");

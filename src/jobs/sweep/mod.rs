@@ -1,8 +1,10 @@
-//! Keeps a user's *sweep* (a series of jobs) away from a host that starts jobs but fails them.
+//! Keeps one broken host from failing a user's whole *sweep* (a series of jobs).
 //!
-//! Only that host sees how its jobs end, so its supervisors keep the [`RecentJobs`], and decline jobs for a while after
-//! several quick failures in a row. Submitting processes remember the answer in [`AvoidedHosts`]. [`Placements`] shows
-//! whether similar jobs work elsewhere. These types only store and fetch; `scheduler::dispatch` has the rules.
+//! - [`RecentJobs`] counts the failures on that host, which then declines the user's jobs for a while.
+//! - [`AvoidedHosts`] remembers that answer on the submitting host.
+//! - [`Placements`] logs where jobs were sent, to show whether similar ones work on other hosts.
+//!
+//! `scheduler::dispatch` has the rules.
 
 mod avoided_hosts;
 mod placements;

@@ -1,8 +1,8 @@
-//! Logs where the user's latest jobs were sent, to find out whether a host that fails jobs is itself at fault. That is
-//! likely if *similar* jobs (the same program, both with or both without GPUs) work on other hosts.
+//! Logs where the user's latest jobs were sent, to tell a broken host from a broken job.
 //!
-//! Each job adds a line of JSON to a file that is read only when a host is suspected. For detached jobs, which outlast
-//! a reboot of this host, it is below the job records. For others it is in the local directory, which is faster.
+//! A host that fails jobs is probably at fault if *similar* jobs work on other hosts. Jobs are similar if they run the
+//! same program, and both or neither use GPUs. The submitting side adds a line of JSON for each job, and reads the log
+//! only when it suspects a host.
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
@@ -86,13 +86,12 @@ impl Placements {
             let text = serde_json::to_string(&line)? + "\n";
             bounded_log::append(&self.file(stage)?, &text, PLACEMENTS_BYTES_MAX)
         };
-        // A lost line only means less evidence against a host that fails jobs, which then declines them for a shorter
-        // time.
+        // A lost line only weakens the case against a broken host.
         ignore_error("remember the job's host", append());
     }
 
-    /// Whether similar jobs work on hosts other than `host`. This gathers each job's placement and progress, and
-    /// [`SimilarJobs::do_better_elsewhere`] decides. `since` selects the submission from which jobs count as recent.
+    /// Whether similar jobs work on hosts other than `host`. Jobs that were sent a minute or more before the submission
+    /// that `since` selects do not count.
     pub fn do_better_elsewhere(&self, host: NodeId, since: Since, query: &HostQuery) -> bool {
         let environment = &query.settings.environment;
         let lines = self.latest_lines();
@@ -128,6 +127,8 @@ impl Placements {
         jobs.do_better_elsewhere(wall_clock(), host, since)
     }
 
+    /// Detached jobs outlast a reboot of this host, so their log is with the job records. The other log is on local
+    /// storage, which is faster.
     fn file(&self, stage: Stage) -> io::Result<PathBuf> {
         match &self.store {
             Some(store) if stage == Stage::Detached => Ok(store.path().join(STORE_FILE)),
@@ -157,8 +158,7 @@ impl Line {
     }
 }
 
-/// A job has worked if it succeeded, or if it ran for a minute or more and was not lost. Such a long run shows that the
-/// host works, even if the job then failed.
+/// A job shows that its host works if it succeeded, or if it ran for a minute or more and was not lost.
 fn progress_of_ended_job(placement: &Placement, end: &EndRecord) -> Progress {
     // The job's host has its own clock, so an implausible end is replaced with the time of the placement.
     let plausible_times = placement.at..=wall_clock();

@@ -1,13 +1,11 @@
-//! Records a user's recent jobs on this host, so that a broken host does not fail a whole *sweep* (an unattended series
-//! of jobs). Each supervisor calls `admit` before it starts a sweep job.
+//! Keeps this host, if it is broken, from failing a user's whole *sweep* (an unattended series of jobs).
 //!
-//! After a *streak* of three failures, each within a minute of its start, the host declines sweep jobs that could run
-//! elsewhere. The first pause lasts 75 s; `streak::pause` decides the later ones. Any success clears the streak, as
-//! does the end of a sweep job that has run for a minute.
+//! The process that starts a job here calls `admit` and `add` first, and `finish` at the job's end. After three
+//! failures in a row, each within a minute of its start, `admit` *declines* jobs for a while, and they look for another
+//! host. The first pause lasts 75 s.
 //!
-//! The file `HOST.START` is a running sweep job, and `HOST.START.END` a failed one, whose file holds the cause. The
-//! times are Unix microseconds. The suffix `.evidence` means that similar jobs were doing better elsewhere, so a
-//! failure can lengthen the pause. Each supervisor writes only its own file, so nothing is locked.
+//! Each running sweep job has a file `HOST.START`, which a failure renames to `HOST.START.END` and fills with the
+//! cause. The times are Unix microseconds. Each process writes only its own file, so nothing is locked.
 
 use std::fs::{self, File};
 use std::io;
@@ -24,6 +22,7 @@ use crate::scheduler::dispatch::streak::{
 /// A job is forgotten after this many of the longest pauses.
 const PAUSES_REMEMBERED: u32 = 3;
 
+/// Marks a job that started while similar jobs worked on other hosts. Its failure can lengthen the pause.
 const EVIDENCE_SUFFIX: &str = ".evidence";
 
 pub(crate) struct RecentJobs {
@@ -44,7 +43,7 @@ impl RecentJobs {
         Ok(Self { directory: local_directory()?, host: host.as_u64() })
     }
 
-    /// Fails if the host should not run this job.
+    /// Fails if this host declines the job. A job that has no other host to try is never declined.
     pub fn admit(&self, job: SweepJob) -> Result<(), JobEnd> {
         let starts = if job.has_other_host { self.starts() } else { Vec::new() };
         let Some((retry_in, blame)) = streak::pause(&starts, wall_clock(), job) else { return Ok(()) };
@@ -61,7 +60,7 @@ impl RecentJobs {
         Ok(RecentJob { jobs: self, start, program })
     }
 
-    /// This host's jobs, in order. Expired files are removed.
+    /// This host's jobs, oldest first. Expired files are removed.
     fn starts(&self) -> Vec<Start> {
         let expiry = wall_clock().before(Backoff::FAILING_HOST.longest * PAUSES_REMEMBERED);
         let mut starts = Vec::new();
@@ -95,7 +94,8 @@ impl RecentJobs {
 }
 
 impl RecentJob {
-    /// Records the end of a command that was not stopped.
+    /// Records the end of a command that was not stopped. A success clears all failures, as does a sweep job that has
+    /// run for a minute.
     pub fn finish(self, end: &JobEnd) {
         let jobs = &self.jobs;
         let now = wall_clock();
@@ -115,7 +115,7 @@ impl RecentJob {
         let _ = fs::rename(jobs.file(&start), &failure);
         let _ = fs::write(failure, cause);
 
-        // Remove the middle of a long streak, because only its beginning and its end determine the pause.
+        // Keep only the first 3 and the last 12 failures, which are enough to compute the pause.
         let failures = jobs.failures();
         jobs.remove(
             failures.get(STREAK_LENGTH_MIN..failures.len().saturating_sub(LONG_STREAK_LENGTH)).unwrap_or_default(),

@@ -1,8 +1,8 @@
-//! The state of `peermon workers`: starts workers, withdraws them, and decides what each worker's end means.
+//! Keeps the requested number of workers running for `peermon workers`, whose main loop passes each event to this pool.
 //!
-//! A failed worker delays the next one on its host. If the command seems to be at fault, the failure may also be
-//! counted, which pauses all starts. The pool gives up after five counted failures in a row. Workers started between
-//! two counted failures form a *wave*, and count once even if a hundred fail together.
+//! A failed worker delays the next one on its host. If the command itself seems to be at fault, all starts may pause.
+//! The pool gives up after five such failures in a row. A hundred workers that fail together should count only once, so
+//! failures are counted per *wave*: the workers started between two pauses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -40,7 +40,6 @@ struct Worker {
     id: String,
     host: HostView,
     job: JobHandle,
-    /// The wave in which it started. Workers of one wave that fail together count once.
     wave: u64,
     /// When its command started.
     joined_at: Option<Timestamp>,
@@ -256,9 +255,8 @@ impl<'a> Pool<'a> {
     /// Handles a worker that could not start, or that ended without being withdrawn.
     fn handle_failed_worker(&mut self, worker: &Worker, outcome: JobOutcome, stderr_lines: &[String], now: Timestamp) {
         let host = worker.host.id;
-        // Once the command has run somewhere, a host's fault does not count towards giving up. The command is at fault
-        // if it ran and ended. It is also at fault if a host that has run it before rejects it, which suggests that its
-        // files have been removed.
+        // The command is at fault if it ran and ended. It is also at fault if a host that ran it before now rejects it,
+        // because its files have probably been removed. Anything else is the host's fault.
         let failure = StartFailure::of(&outcome);
         let is_host_fault = match failure {
             Some(StartFailure::Rejected) => !self.used_hosts.contains(&host),
@@ -273,17 +271,18 @@ impl<'a> Pool<'a> {
             None => self.print_worker_change(worker, WorkerChange::Lost(LossReason::Exited(status.code))),
         }
 
-        // Keep workers off this host for a pause that grows with its failures. Zero adds no minimum to that pause.
+        // Keep workers off this host for a pause that grows with its failures.
         self.start_policy.record_worker_failure(now, host, Duration::ZERO);
-        // `step` is `None` unless the worker is known not to have started. `Exclude` and `Fail` count as refused
-        // logins.
+        // `step` is `None` if the command may have started.
         match step {
             Some(NextStep::Retry | NextStep::Wait | NextStep::Avoid(..)) => {}
+            // The login has failed.
             Some(NextStep::Exclude | NextStep::Fail) => {
                 if let Some(failure) = status.failure {
                     self.login_refusals.record_refusal(now, host, failure);
                 }
             }
+            // A host's fault counts towards giving up only until the command has started somewhere.
             Some(NextStep::CheckOtherHosts(_)) | None if !is_host_fault || self.used_hosts.is_empty() => {
                 self.record_command_failure_or_stop(worker.wave, status, stderr_lines)
             }

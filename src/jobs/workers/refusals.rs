@@ -1,7 +1,7 @@
-//! Decides when `peermon workers` retries the hosts that have refused its login.
+//! Decides when `peermon workers` tries again to log in to hosts that have refused it.
 //!
-//! All these hosts share one retry, because sites ban clients after many refusals. It is due after five minutes, and
-//! the pause doubles up to an hour. There is no retry until some login has worked.
+//! Many refused logins can get this machine banned, so only one of these hosts is retried after each pause. The pause
+//! starts at five minutes, and doubles up to an hour.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ pub(super) struct LoginRefusals {
     /// When each host was last asked, and its error.
     hosts: BTreeMap<NodeId, (Timestamp, Failure)>,
     retry_count: u32,
-    /// `None` until a login has worked.
+    /// `None` until some login has worked. Before that, no host is retried.
     next_retry_at: Option<Timestamp>,
 }
 
@@ -26,7 +26,7 @@ impl LoginRefusals {
         }
     }
 
-    /// A login to a host that has refused uses up the retry of all hosts.
+    /// Starts the next pause if this login is a retry.
     pub fn record_attempt(&mut self, now: Timestamp, host: NodeId) {
         if let Some((asked_at, _)) = self.hosts.get_mut(&host) {
             *asked_at = now;
@@ -35,8 +35,8 @@ impl LoginRefusals {
         }
     }
 
-    /// Records a login that has worked. After a successful retry, the refusals that are at least five minutes old are
-    /// forgotten, because those hosts have probably recovered too.
+    /// If the login was a retry, the other hosts have probably recovered too. Their refusals are then forgotten, except
+    /// those of the last five minutes.
     pub fn record_success(&mut self, now: Timestamp, host: NodeId) {
         if self.hosts.remove(&host).is_some() {
             self.hosts.retain(|_, (asked_at, _)| now.since(*asked_at) < Backoff::REFUSED_LOGIN.pause(1));

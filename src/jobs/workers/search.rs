@@ -1,4 +1,4 @@
-//! Finds the host for the next worker. It has its own thread, because queueing for GPUs and probing block.
+//! Finds the host for the next worker of `peermon workers`. The search has its own thread, because it can block.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,8 +28,7 @@ pub(super) struct WorkerDemand {
     pub active_workers: usize,
     /// Includes the hosts of workers that are leaving.
     pub occupied_hosts: BTreeSet<NodeId>,
-    /// Pauses all starts after the command has failed. A *wave* is the workers started between two such pauses; their
-    /// failures count as one.
+    /// Pauses all starts after the command has failed.
     pub waves: Waves,
     pub start_policy: StartPolicy,
     /// The hosts that have refused the login. They share one occasional retry, so that this host is not banned.
@@ -86,8 +85,9 @@ pub(super) fn serve_host_searches(
 }
 
 impl WorkerDemand {
-    /// Keeps the hosts that can take a worker now. Fails with [`Exit::Success`] to cancel the search, and sets
-    /// `refusal` if it fails because of refused logins.
+    /// Keeps the hosts that can take a worker now. Sets `refusal` if it fails because of refused logins.
+    ///
+    /// An error with [`Exit::Success`] is no real failure: it only ends a search that is not needed.
     fn filter_ranking(&self, ranking: &mut Ranking<'_>, refusal: &mut Option<Failure>) -> Result<(), Failure> {
         let Self { wanted_workers, active_workers, occupied_hosts, login_refusals, has_any_worker_started, .. } = self;
         let now = clock::now();
@@ -115,8 +115,8 @@ impl WorkerDemand {
         }
 
         ranking.eligible.retain(|ranked| !occupied_hosts.contains(&ranked.host.id));
-        // This reason is shown only if no host is left below. Hosts that are still eligible here can then only have
-        // been removed by a pause, of the whole pool or of that host.
+        // Choose the message for the case that no host is left. Only the next filter, for pauses, can still remove
+        // hosts.
         let wait_reason = if !ranking.eligible.is_empty() {
             "retrying after a delay"
         } else if login_failure.is_some() {

@@ -1,11 +1,9 @@
-//! Remembers that a host has *declined* a user's job, as it does for a while after several of the user's jobs have
-//! failed there.
+//! Saves a user's jobs from logging in to a host that would only turn them away.
 //!
-//! Later jobs that may wait, and are detached or have no terminal input, avoid the host without logging in. If it
-//! declines at 12:00 for three minutes, they avoid it until 12:01 (`until`) and then ask again, in case a success has
-//! ended the pause. The user is shown 12:03 (`due_at`).
-//!
-//! `jobs::sweep` shares the record through a file, so all times are by the wall clock.
+//! After several of the user's jobs have failed on a host, it *declines* more for a while. `jobs::sweep` stores that
+//! answer in a file, which later jobs read, so all times are by the wall clock. Suppose that the host declines at 12:00
+//! for three minutes. Unattended jobs skip it until 12:01, and then ask again, in case a success has ended the pause
+//! early.
 
 use std::time::Duration;
 
@@ -21,19 +19,18 @@ use crate::model::Timestamp;
 pub struct Avoidance {
     /// The Unix time at which the host is asked again.
     pub until: u64,
-    /// The Unix time at which the host's own pause ends.
+    /// The Unix time at which the host's pause ends. It is only shown to the user.
     pub due_at: u64,
     /// How sure the host is that it causes the failures itself.
     pub blame: Blame,
     /// Whether a job has started there since the host declined. If so, `peermon jobs` stops warning about it.
     pub is_used: bool,
-    /// When the user last cancelled a job that waited for the host. Later jobs report this to the host, which ends
-    /// a long pause if no job has failed there since.
+    /// When the user last cancelled a job that waited for the host. Later jobs tell the host, which may then end a long
+    /// pause.
     cancelled_at_micros: Option<i64>,
 }
 
 impl Avoidance {
-    /// Records that the host declines jobs for `pause`.
     #[must_use]
     pub fn after_decline(self, now: Timestamp, pause: Duration, blame: Blame) -> Self {
         let until = unix_seconds(now.after(pause.min(FAILING_HOST_RECHECK_INTERVAL)));
@@ -65,7 +62,8 @@ impl Avoidance {
         (seconds > 0).then_some(NextStep::Avoid(Duration::from_secs(seconds), self.blame))
     }
 
-    /// Whether the host still counts as declining, which it does for `DECLINE_MEMORY` after `until`.
+    /// Whether the host has declined in about the last 30 minutes. If so, jobs there whose results are unknown are not
+    /// assumed to have succeeded.
     #[must_use]
     pub fn is_recent(self, now: Timestamp) -> bool {
         unix_seconds(now) < self.until.saturating_add(DECLINE_MEMORY.as_secs())

@@ -1,11 +1,12 @@
-//! Decides how many hosts are checked for a job, and what their answers prove.
+//! Decides when to stop looking for a host that could start a job.
 //!
-//! A *check* logs in to a host and asks whether it could start the job, without starting it.
+//! A *check* logs in to a host and asks whether it could start the job, without starting it. The host search checks one
+//! host after another. It stops early to avoid a ban for failed logins, or to spare a waiting user.
 
 use super::start_policy::{StartFailure, StartMode, StartPolicy};
 use crate::model::NodeId;
 
-/// While a user waits for the answer, checks end when this many hosts have failed for the same reason.
+/// If this many hosts fail for the same reason, the job itself is probably at fault.
 const CHECKED_HOSTS_MAX: usize = 4;
 
 /// Why a check has failed, if that is known, with the exit code.
@@ -24,11 +25,12 @@ impl CheckRound {
         }
 
         match policy.mode() {
+            // No user is waiting for a queued job.
             StartMode::Queued => true,
+            // An unknown key says nothing about the job or the other hosts.
             _ if matches!(cause, Some((StartFailure::UnknownHostKey, _))) => true,
             // A user who logs in with a password would be refused by every host.
             StartMode::Foreground if policy.has_login_failed(host) => false,
-            // Only a cause that repeats points to the job and not to the hosts.
             StartMode::Foreground | StartMode::Submission | StartMode::Workers => {
                 self.0.iter().filter(|other| **other == cause).count() < CHECKED_HOSTS_MAX
             }

@@ -61,8 +61,8 @@ struct Delay {
     state: State,
     /// Obstacles since a job of the group last started.
     failure_count: u32,
-    /// Every host that has been known to be able to run the jobs, and since when it has rejected them. A host that is down
-    /// stays here when it leaves the host table.
+    /// Since when each host has been rejecting the jobs, or `None` if it is not. A host that goes down stays listed, so
+    /// the jobs do not fail while it might still run them.
     rejected_since: BTreeMap<String, Option<Timestamp>>,
 }
 
@@ -70,7 +70,8 @@ struct Delay {
 enum State {
     WaitingUntil(Timestamp),
     CheckingSince(Timestamp),
-    /// The jobs may try again. `failure_count` is kept until one starts, because a check cannot foresee every failure.
+    /// The group is not delayed. Its `failure_count` is kept, because the real start may fail although a check has
+    /// passed.
     Released,
 }
 
@@ -101,8 +102,8 @@ impl Delays {
             delay.failure_count += 1;
         }
 
-        // Track since when each host has rejected the jobs. A host that did not reject them this time, even one that is
-        // down, starts over. There is a deadline only while all hosts reject them, counted from the last to begin.
+        // If lab1 has rejected the jobs since 12:00 and lab2 since 12:05, they fail at 12:20. A host that did not
+        // reject them this time, even one that is down, starts over.
         for host in rejections.keys() {
             delay.rejected_since.entry(host.clone()).or_default();
         }
@@ -129,7 +130,6 @@ impl Delays {
         }
     }
 
-    /// Lets the group's jobs try again.
     pub fn release(&mut self, group: u64) {
         if let Some(delay) = self.groups.get_mut(&group) {
             delay.state = State::Released;
@@ -137,8 +137,7 @@ impl Delays {
         }
     }
 
-    /// Forgets the group's failures, unless it is delayed. The queue calls this when one of the group's jobs has
-    /// probably started.
+    /// Call this when a job of the group has probably started. It forgets the failures of a released group.
     pub fn record_progress(&mut self, group: u64) {
         if self.cause(group).is_none() {
             self.groups.remove(&group);

@@ -1,7 +1,8 @@
-//! Decides whether similar jobs do better on other hosts, which tells a broken host from a broken job.
+//! Tells a broken host from a broken job.
 //!
-//! After a *streak* of three quick failures, a host *declines* the user's jobs for a while. If a similar job has
-//! meanwhile succeeded elsewhere, or has run there for a minute, that is *evidence* that the host is at fault.
+//! After a *streak* of three quick failures, a host *declines* the user's jobs for a while. The submitting side then
+//! looks at similar jobs on other hosts. If one has succeeded, or has run for a minute, that is *evidence* that the
+//! host is at fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,12 +24,12 @@ pub struct Placement {
     pub submitted_at: Timestamp,
 }
 
-/// Selects the submission time that other jobs are compared with. A job that was sent a minute or more before that time
-/// is no evidence, because the user may have changed the program or its input in between.
+/// How old a job may be to count as evidence. The user may have changed the program since an older job was sent.
+///
+/// Each variant names a submission. If that was at 12:00, only jobs sent after 11:59 count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Since {
-    /// The earliest submission among the job to be started and the host's last three recent jobs, which make up its
-    /// streak.
+    /// The earliest submission among the job to be started and the host's last three jobs of the past 30 minutes.
     FailingJobs,
     /// The submission of the job to be started.
     ThisJob,
@@ -62,8 +63,8 @@ pub struct SimilarJobs<'a, F> {
 impl<F: Fn(&Placement) -> Progress> SimilarJobs<'_, F> {
     /// Whether a similar job on another host has been running for a minute, or has recently ended after working.
     ///
-    /// Recently means since `host` got its latest job, limited to between 75 s and 30 minutes ago. If `host` got a job
-    /// 5 minutes ago, a success 6 minutes ago does not count, because the user may have broken the program since.
+    /// Recently means since `host` got its latest job. If that was 5 minutes ago, a success 6 minutes ago does not
+    /// count, because the user may have broken the program since. The period is at least 75 s, and at most 30 minutes.
     pub fn do_better_elsewhere(&self, now: Timestamp, host: NodeId, since: Since) -> bool {
         let on_host = || self.placements.iter().rev().filter(|placement| placement.host == host);
         let mut submitted_at = self.submitted_at;
@@ -73,7 +74,7 @@ impl<F: Fn(&Placement) -> Progress> SimilarJobs<'_, F> {
         }
 
         let age = on_host().next().map_or(Duration::ZERO, |placement| now.since(placement.at));
-        // A *witness* is a job on another host that may count as evidence; `Since` says how recent it must be.
+        // A *witness* is a job on another host that may count as evidence.
         let is_witness = |placement: &Placement| {
             // A job that was submitted after this one does not count, because it may be the corrected version.
             let has_overtaken = since == Since::FailingJobs && placement.submitted_at > self.submitted_at;
@@ -100,9 +101,9 @@ impl<F: Fn(&Placement) -> Progress> SimilarJobs<'_, F> {
                 Progress::Running => now.since(placement.at) >= QUICK_FAILURE_TIME_MAX,
                 Progress::Worked(until) => until >= from,
                 Progress::Failed => false,
-                // The result is guessed. The job counts as a success if its host has since taken three more jobs, of
-                // which two have ended, and has declined none: three failures would have made it decline. A job older
-                // than `DECLINE_MEMORY` does not count, because a decline after it would be forgotten.
+                // Three failures would have made the host decline. So assume a success if the host has since taken
+                // three more jobs, of which two have ended, and has declined none. Declines are forgotten after
+                // `DECLINE_MEMORY`, so an older job does not count.
                 Progress::Unknown => {
                     starts.len() > STREAK_LENGTH_MIN
                         && *ended_count + 1 >= STREAK_LENGTH_MIN

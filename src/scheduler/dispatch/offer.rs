@@ -1,12 +1,11 @@
-//! Decides what a caller tells the chosen host about a job of a *sweep* (a series of jobs). `host_search` sends this
-//! description, and the host decides in [`super::streak`] whether to decline the job.
+//! Helps a host on which a user's jobs keep failing to decide whether to take the next one.
 //!
-//! After three quick failures in a row, a host is *suspected*, and declines the user's jobs for 75 s. Similar jobs that
-//! work on other hosts are *evidence* that it is at fault. A job that is admitted after the pause despite such evidence
-//! is a *trial*.
+//! After three quick failures in a row, a host is *suspected*, and *declines* the user's jobs for 75 s. It cannot see
+//! whether similar jobs work on other hosts, which would be *evidence* that it is at fault. The submitting process (the
+//! *caller*) can, and sends its findings with each job.
 //!
-//! For example, three jobs crash on lab3 while a fourth keeps running on lab4. If the trial crashes too, lab3's blame
-//! is *confirmed*, and it pauses for three minutes.
+//! For example, three jobs crash on lab3 while a fourth keeps running on lab4. After the pause, a job brings that
+//! evidence to lab3. If that job crashes too, lab3's blame is *confirmed*, and lab3 declines jobs for three minutes.
 
 use std::time::Duration;
 
@@ -27,8 +26,8 @@ pub struct Rerun {
 }
 
 impl Rerun {
-    /// Avoids the host on which the previous attempt failed, for 75 s from the rerun's submission. A retry is assumed
-    /// to have paused before that, which counts too: the first retry, submitted 20 s ago, has 75 - 20 - 5 = 50 s left.
+    /// Avoids the host on which the previous attempt failed, for 75 s. An automatic retry has already paused before its
+    /// submission, and that pause counts. If it paused for 5 s and was submitted 20 s ago, 50 s are left.
     #[must_use]
     pub fn step(self) -> NextStep {
         let pause = if self.attempt > 1 { Backoff::RETRY.pause(self.attempt - 1) } else { Duration::ZERO };
@@ -50,26 +49,22 @@ pub struct Offer<'a> {
 }
 
 impl Offer<'_> {
-    /// Builds the description. `has_evidence` says whether similar jobs do better elsewhere. It counts the jobs placed
-    /// since about the submission of the host's failing jobs (`FailingJobs`), or of this job (`ThisJob`). It is slow, so
-    /// it is called only if the caller knows of failures on this host.
-    ///
-    /// With `lacks_evidence`, the job is not a trial, so its failure cannot confirm the host's blame.
+    /// Returns what the host is told about the job. `has_evidence` is slow, so it is called only if the caller knows of
+    /// trouble on this host.
     pub fn describe(self, now: Timestamp, policy: &mut StartPolicy, has_evidence: impl Fn(Since) -> bool) -> SweepJob {
-        // Record evidence against a suspected host, so that it is tried last. After the user's own mistake all hosts
-        // are suspected, and a broken one would be chosen first, because it is the first to be free.
+        // Among suspected hosts, try one with evidence against it last. After the user's own mistake all hosts are
+        // suspected, and a broken one would otherwise win, because it is free first.
         if policy.is_suspected(now, self.host) && has_evidence(Since::FailingJobs) {
             policy.record_evidence(self.host);
         }
-        // The host must accept if the job has too few other hosts or chose this one despite its blame, unless evidence
-        // has ranked it behind others. The default leaves `has_other_host` unset, which tells it so.
+        // If the job has too few other hosts worth trying, leave `has_other_host` unset, which makes this host accept
+        // it. With `lacks_evidence`, a failure cannot confirm the host's blame.
         if !policy.may_decline(now, self.host, self.possible_hosts, self.host_count) {
             return SweepJob { lacks_evidence: true, ..SweepJob::default() };
         }
 
-        // The caller is *aware* of trouble if this job has excluded or avoided the host, or a caller has stored a
-        // suspicion of it. A suspected host declines an unaware caller once, so that the caller looks for evidence
-        // before it asks again.
+        // The caller is *aware* if it already knows of trouble on this host. A suspected host declines an unaware
+        // caller once, so that the caller looks for evidence and asks again.
         let is_aware = policy.has_met_trouble(self.host)
             || self.avoidance.is_some_and(|avoidance| avoidance.blame == Blame::Suspected);
         let mut job = SweepJob {
@@ -77,21 +72,22 @@ impl Offer<'_> {
             lacks_evidence: !(is_aware && has_evidence(Since::FailingJobs)),
             is_unaware: !is_aware,
             is_rerun: self.rerun.is_some(),
-            // If the user has cancelled jobs since the host's last failure, its next trial is due at once.
+            // A cancellation suggests that the failures were the user's mistake. If no job has failed since, a
+            // confirmed host ends its pause.
             time_since_resumption: self
                 .avoidance
                 .and_then(|avoidance| avoidance.time_since_cancellation(self.wall_time)),
         };
 
-        // A host whose blame is confirmed declines a job with `is_rerun`, so as not to risk a second failure. An aware
-        // caller clears that flag after 75 s if it has no recent evidence. The user's own rerun then also counts like a
-        // cancellation above, because the user may have corrected the job.
+        // A confirmed host declines a job with `is_rerun`, so that the job does not fail twice. Once the rerun is 75 s
+        // old, an aware caller without evidence lets it try the host anyway.
         if let Some(Rerun { age, attempt }) = self.rerun
             && is_aware
             && age >= SHORT_PAUSE
             && !has_evidence(Since::ThisJob)
         {
             job.is_rerun = false;
+            // The user may have corrected the job, so a manual rerun ends the pause as a cancellation does.
             if attempt == 1 {
                 job.time_since_resumption = Some(job.time_since_resumption.map_or(age, |time| time.min(age)));
             }

@@ -1,5 +1,5 @@
-//! The state machine of one user's detached jobs that wait to start. The *runner*, the process that manages these jobs,
-//! feeds it events and performs the actions that it returns.
+//! Decides which of a user's queued jobs look for a host, which wait, and which fail. The *runner*, the process that
+//! manages the queue, reports events and performs the returned actions.
 //!
 //! When the daemon gives a job its *turn*, the job can get a *launch*: a process that looks for a host and starts the
 //! job there. If no host can start it, its whole group of similar jobs is *delayed*. One job of the group then makes
@@ -26,13 +26,13 @@ const LAUNCH_CRASHES_MAX: u8 = 3;
 /// take no turns from jobs that can start.
 const DELAYED_SHAPE: u64 = u64::MAX;
 
-/// What the decisions about a job depend on.
 #[derive(Clone, Copy, Debug)]
 pub struct QueuedJob {
     pub id: JobId,
-    /// Equal for jobs that the same hosts can serve.
+    /// Equal for jobs that the same hosts can serve. Such jobs take turns.
     pub shape: u64,
-    /// Equal for jobs that the same trouble keeps from starting. They are delayed together.
+    /// Equal for jobs that also have the same program and directories, and so would fail alike. They are delayed
+    /// together.
     pub group: u64,
     pub submitted_at: Timestamp,
     /// `--wait`
@@ -77,11 +77,12 @@ pub enum Decision {
     Check,
     /// Stop the launch or check, unless the job has started.
     Stop(StopReason),
-    /// The job's group is delayed until its next check. The runner only reports `Delay` and `Release`.
+    /// Report that the job's group is delayed until its next check.
     Delay {
         cause: String,
         pause: Duration,
     },
+    /// Report that the delay is over.
     Release,
     /// Record the job's end. The dispatcher has forgotten it.
     Fail(FailReason),
