@@ -27,8 +27,8 @@ pub(crate) const GPU_SELECTOR_VARS: [&str; 7] = [
     "ONEAPI_DEVICE_SELECTOR",
 ];
 
-/// The selectors that peermon sets, one per vendor. Callers take the first that is set. ROCr's precedes CUDA's, because
-/// AMD's HIP applies CUDA's only within ROCr's selection.
+/// One selector for each vendor. Readers take the first that is set. CUDA's is last, because AMD programs also obey it,
+/// but only to choose among the GPUs that `ROCR_VISIBLE_DEVICES` allows.
 pub(crate) const VENDOR_SELECTOR_VARS: [&str; 3] = ["ROCR_VISIBLE_DEVICES", "ZE_AFFINITY_MASK", "CUDA_VISIBLE_DEVICES"];
 
 /// A variable with such a prefix is set in a container, even with `--cleanenv`.
@@ -36,8 +36,8 @@ pub(crate) const CONTAINER_VAR_PREFIXES: [&str; 2] = ["APPTAINERENV_", "SINGULAR
 
 /// Prints the UUIDs of the devices in `$keys`, and fails unless it finds `$count` of them.
 ///
-/// A key is `cN` for card N, `cNiM` for its M-th MIG instance, or a position in the list of all devices. The script is
-/// one line without `'` or `!`, so that every login shell passes it on unchanged.
+/// The key `c1` means card 1, `c1i0` its first MIG instance, and `2` the third of all devices. The script is one line
+/// without `'` or `!`, so that every login shell passes it on unchanged.
 const FIND_UUIDS_SCRIPT: &str = concat!(
     r#"nvidia-smi -L | { n=0 last= ids=; "#,
     r#"take() { case ",$keys," in (*",$n,"*|*",$2,"*) ids=$ids,$1 count=$((count - 1));; esac; n=$((n + 1)); }; "#,
@@ -71,8 +71,8 @@ impl SelectedGpus {
         let first = slots.iter().find(is_granted)?;
         let same_vendor_gpus = || slots.iter().filter(|gpu| gpu.vendor == first.vendor);
 
-        // NVIDIA GPUs are selected by UUID if CUDA's numbers may differ from ours. CUDA has none for MIG instances,
-        // renumbers under MPS, and may skip a card that it cannot use: if card 0 is broken, card 1 may become device 0.
+        // NVIDIA GPUs are selected by UUID if CUDA's numbers may differ from ours. CUDA may skip a card that it cannot
+        // use: if card 0 is broken, card 1 may become device 0.
         let can_shift_numbers = |card: &Gpu| {
             // A card that is unusable, or whose state is unknown, is harmless only if all granted GPUs come before it.
             let is_before_card =
@@ -80,6 +80,7 @@ impl SelectedGpus {
             (card.unusable.is_some() || card.free.is_none())
                 && !same_vendor_gpus().filter(is_granted).all(is_before_card)
         };
+        // CUDA also has no numbers for MIG instances, and renumbers GPUs under MPS.
         let needs_uuids = same_vendor_gpus().any(|gpu| gpu.mig || gpu.mps || can_shift_numbers(gpu));
 
         let key = |gpu: &Gpu| match gpu.driver_index {

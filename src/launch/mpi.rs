@@ -12,10 +12,11 @@ use super::script_position;
 /// The default binding of Open MPI 4 and 5. MPICH binds nothing by default.
 const BINDING_VARS: [&str; 2] = ["OMPI_MCA_hwloc_base_binding_policy", "PRTE_MCA_hwloc_default_binding_policy"];
 
-/// Parts of the options and parameters that [`BINDING_VARS`] would override. `--bind-to` takes precedence by itself.
-/// They are spelled as in the normalised text of `MpiSettings`: `--cpus-per-proc` contains `cpus_per_proc`, and
-/// `--map-by slot:PE=4` contains `:pe=`. A leading space matches the start of a word, as in `--mca NAME VALUE` or a
-/// parameter file, and `binding_policy=` matches an environment variable.
+/// Signs that the user has chosen a binding, which [`BINDING_VARS`] would override. `--bind-to` is absent, because it
+/// wins anyway.
+///
+/// They are spelled as in `MpiSettings`: `--cpus-per-proc` contains `cpus_per_proc`, and `--map-by slot:PE=4` contains
+/// `:pe=`. A leading space matches the start of a word.
 const BINDING_KEYWORDS: &[&str] = &[
     "binding_policy=",
     " hwloc_base_binding_policy",

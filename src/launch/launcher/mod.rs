@@ -1,5 +1,7 @@
-//! The steps between a host table and an ssh command: rank the hosts, probe the sshd of the best, and report the choice
-//! to the daemon as *pending* load, which counts until the host's metrics show it.
+//! Chooses the host for a login or a job, and prepares the ssh command.
+//!
+//! The launcher ranks the hosts, and takes the best whose sshd answers. It then reports the work to the daemon as
+//! *pending*, so that later choices count it before the host's metrics show it.
 //!
 //! A plain login takes each step once. [`super::reserve::attempts`] repeats them for work that waits or reserves.
 
@@ -100,9 +102,8 @@ impl<'a> Launcher<'a> {
         }
     }
 
-    /// Moves back the hosts that may refuse this login. smarterSSH replaces itself with ssh and never learns the
-    /// result, so it relies on the refusals that jobs have recorded, and treats a quickly repeated login as a sign of
-    /// one.
+    /// Moves back the hosts that may refuse this login: those that have refused a job, and the one that the user has
+    /// just tried. smarterSSH replaces itself with ssh, so it never sees a refusal itself.
     pub fn demote_refusing_hosts(&self, ranking: &mut Ranking<'_>, should_explain: bool) {
         if self.options.work != Work::Login || !self.chooses_by_rank() {
             return;
@@ -118,11 +119,9 @@ impl<'a> Launcher<'a> {
         refusals::demote_refusing_hosts(&hosts, ranking, should_explain.then_some(self.console));
     }
 
-    /// Moves the host of the previous login behind the others that are tied for best: `[a, b, c]` becomes `[b, c, a]`.
-    /// If that login did work, a second terminal merely opens on another good host.
-    ///
-    /// The host stays if it needs no ssh, or is in `refusing`, whose hosts are demoted separately. It also stays if
-    /// every tied host behind it is in `refusing` or has more *stray tasks*: extra load that is small enough for a tie.
+    /// Sends a quickly repeated login to another equally good host, in case the first was refused. If `[a, b, c]` are
+    /// tied for best and `a` was just tried, the order becomes `[b, c, a]`. If the first login did work, a second
+    /// terminal merely opens on `b`.
     fn demote_just_tried_host(&self, ranking: &mut Ranking<'_>, refusing: &[NodeId], should_explain: bool) {
         let Some(name) = &self.options.just_tried_host else { return };
         let tied_count = ranking.count_tied_for_best(self.query.policy());
@@ -131,6 +130,7 @@ impl<'a> Launcher<'a> {
 
         let id = tied[index].host.id;
         let stray_tasks = tied[index].stray_tasks;
+        // Tied hosts may differ by a few running tasks (`stray_tasks`). A busier host is no alternative.
         let mut alternatives = tied[index + 1..].iter().filter(|ranked| ranked.stray_tasks <= stray_tasks);
         let has_alternative = alternatives.any(|ranked| !refusing.contains(&ranked.host.id));
         if self.is_direct(id) || refusing.contains(&id) || !has_alternative {
@@ -160,8 +160,7 @@ impl<'a> Launcher<'a> {
         Ok(hosts)
     }
 
-    /// Returns at least one host, best first, and how many of them to try. The list is not cut to that number: it has
-    /// all eligible hosts, unless the user has chosen one.
+    /// Returns all candidates, best first, and how many of them to try. There is at least one.
     pub fn candidates<'t>(
         &self,
         table: &'t HostTable,

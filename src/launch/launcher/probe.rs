@@ -40,9 +40,8 @@ pub(crate) struct Destination {
 pub(crate) struct SshConnection {
     /// The ssh command up to the destination. The remote command follows.
     pub command: SshCommand,
-    /// Why the host's name is not trusted, if it is not. Configured agent and X11 forwarding is then turned off. A job
-    /// also gets only a minimal environment by default, unless the name has no address at present and a recent lookup
-    /// resolved it to this host (`NameStatus::Remembered`).
+    /// Why the host's name is not trusted, if it is not. Configured agent and X11 forwarding is then turned off, and a
+    /// job may get only a minimal environment.
     pub distrust_reason: Option<String>,
     pub name_status: NameStatus,
     /// The name of the user's own account, in case it cannot be looked up.
@@ -113,8 +112,8 @@ impl Launcher<'_> {
         let console = self.console;
         let mut routes: Vec<Option<Route>> = vec![None; candidates.len()];
         let mut pooled = BTreeMap::new();
-        // Prepares a candidate when the probe reaches it. An `Err` in `probe_addresses` is the reason for not probing
-        // it.
+        // Tells the probe where to connect when a candidate's turn comes. Each `Err` below is a reason to accept the
+        // host without a probe.
         let target = |index: usize| {
             if self.is_direct(candidates[index].id) {
                 return probe::ProbeTarget::SkipProbe;

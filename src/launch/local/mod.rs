@@ -1,6 +1,7 @@
-//! Work on the caller's own host, which needs no ssh.
+//! Decides whether a login or job on this machine may start without ssh.
 //!
-//! [`LocalHost`] decides whether the work may start without ssh, and [`login`] then does what sshd would have done.
+//! It usually may, and [`login`] then does what sshd would have done. The main exception is a request that needs ssh,
+//! such as another account or a forwarded port.
 
 pub mod login;
 
@@ -20,7 +21,6 @@ use crate::os::process::privileges;
 /// The ssh_config keywords that can ask for a real login. Without them, `ssh -G` need not run.
 const LOGIN_KEYWORDS: [&str; 5] = ["user", "remotecommand", "localforward", "remoteforward", "dynamicforward"];
 
-/// `identify` rechecks only this reason for ssh, because a failed lookup of the user's own account also causes it.
 const OTHER_ACCOUNT_REASON: &str = "the login is to another account";
 
 /// What is to be started.
@@ -61,9 +61,11 @@ impl LocalHost {
         Self { work, ..Self::default() }
     }
 
-    /// Learns from `table` which host is the daemon's. If the daemon does not answer now, the next table decides.
+    /// Finds this host in `table`, and decides how to reach it. If the daemon does not answer now, the next call
+    /// decides.
     pub fn identify(&self, table: &HostTable, query: &HostQuery, login: &LoginSettings) {
         let id = self.find_worker_beside_collector(table, query).unwrap_or(table.own);
+        // A failed lookup of the user's own account looks like another account, so that decision is made again.
         if matches!(self.access(id), None | Some(Access::Ssh(OTHER_ACCOUNT_REASON))) {
             let access = self.decide(id, table, query, login);
             tracing::debug!("access to this host: {access:?}");
@@ -137,6 +139,8 @@ impl LocalHost {
         Some(Access::Direct)
     }
 
+    /// Whether a job started without ssh would be killed with the desktop or service (the systemd *unit*) that starts
+    /// it.
     fn would_end_with_unit(&self) -> bool {
         let is_runner_in_unit = self.runner_pid.is_some_and(|pid| logind::is_in_unit(&pid.to_string()));
         (is_runner_in_unit || logind::is_in_unit("self")) && !logind::can_leave_unit()

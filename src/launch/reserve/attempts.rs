@@ -1,10 +1,10 @@
-//! Repeats the steps of a [`Launcher`] until enough hosts have granted a request and answered the probe.
+//! Finds hosts for a job, or for a login that waits or needs GPUs, and moves on to others when one fails.
 //!
-//! Each *round* ranks the hosts and drops those on which this command has failed. It then asks the best for a *grant*
-//! (a reservation), if the work needs one, and probes their sshd. `Attempts` remembers the failures between rounds.
+//! Each *round* ranks the hosts, asks the best for a *grant* (a reservation) if the work needs one, and probes their
+//! sshd. Rounds repeat until enough hosts have passed both steps.
 //!
-//! After a failure, a host can be *excluded*: it is not used for a while, or for good. A host that is blamed for
-//! failing the user's jobs is *avoided*: it is used only if there are too few better ones.
+//! A host that has failed is *excluded*: it is not used for a while, or for good. A host on which the user's earlier
+//! jobs have failed is *avoided*: it is used only if there are too few better ones.
 
 use std::collections::BTreeMap;
 
@@ -68,8 +68,7 @@ impl Attempts {
             requester.use_separate_queue();
         }
 
-        // The host on which the daemon has already counted this work as pending, so that `report` does not count it
-        // again.
+        // The daemon has already counted the work on this host, so `report` must not count it again.
         let mut counted_host = None;
         let (connections, reply) = requester.retry_until_hosts_acquired(
             launcher.query(),
@@ -167,7 +166,8 @@ impl Attempt<'_, '_> {
         if self.requester.needs_reservation() {
             hosts = self.requester.order_candidates(hosts);
             if !self.launcher.has_candidate_limit() {
-                // Raise the limit by the number of hosts asked so far, because hosts that seem to have room can refuse.
+                // Hosts that seem to have room can refuse, so each round may ask more hosts than have been asked so
+                // far.
                 limit = limit.max(QUEUED_HOSTS_MAX) + self.requester.waiter.asked_host_count();
             }
         }
@@ -224,8 +224,9 @@ impl Attempt<'_, '_> {
         self.launcher.query().require_requested_host_count(&self.round.ranking, self.round.table, count)?;
 
         let mut probed_connections = BTreeMap::new();
-        // Probe a host whose exclusion has just ended before reserving it. A host without a working sshd is idle and
-        // ranks well, so it would keep displacing a busy host that is setting resources aside for this job.
+        // As an exception, probe a host first if its exclusion has just ended. If its sshd is still down, the host is
+        // idle and ranks well. Reserving it again and again would displace a busy host that is setting resources aside
+        // for this job.
         for host in self.round.ranking.best(usize::MAX) {
             if self.requester.needs_reservation() && self.attempts.policy.mark_reprobed_if_due(clock::now(), host.id) {
                 match self.probe(&[host]) {

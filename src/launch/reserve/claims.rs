@@ -1,8 +1,7 @@
-//! Sends a request's claims to the hosts and interprets their answers.
+//! Asks hosts to reserve resources for a command, and explains to the user why it has to wait.
 //!
-//! A *claim* asks one host for resources, through the local daemon. The host answers with a *grant*, or queues the
-//! claim. Between current daemons a claim carries *details*, such as the job's CPUs and memory. Work that reserves
-//! nothing else claims the *job slot*, which keeps several waiting commands from starting on the same idle host. See
+//! A *claim* asks one host, through the local daemon. The host answers with a *grant*, or queues the claim. Unless a
+//! daemon is too old, the claim carries *details*, such as the job's CPUs and memory. See
 //! `docs/internals/reservations.md`.
 
 use std::thread;
@@ -59,8 +58,8 @@ impl ReservationRequester {
         host: &HostView,
         console: &Console,
     ) -> Option<GrantedReservation> {
-        // Claim any matching GPU, even a busy one, because the host decides which are free. Without GPUs, claim the job
-        // slot.
+        // Claim any matching GPU, even a busy one, because the host decides which are free. Without GPUs, claim the
+        // *job slot*, which keeps several waiting commands from starting on the same idle host.
         let matching_slot_mask = self
             .gpus
             .as_ref()
@@ -177,9 +176,9 @@ impl ReservationRequester {
 
     /// Takes enough hosts or none, so that two competing requests cannot deadlock.
     ///
-    /// Two requests for hosts `a` and `b` could still take one each in every round. After a partial grant, a request
-    /// therefore asks in the order of host ids, and stops as soon as the remaining hosts are too few. A probing round,
-    /// which only asks which hosts are ready, never stops early.
+    /// Two requests that both need hosts `a` and `b` could still take one each in every round. A request that has once
+    /// got too few therefore asks in the order of host ids. The request that loses `a` then stops, and leaves `b` to
+    /// the other.
     pub(super) fn reserve_enough_hosts_or_none(
         &mut self,
         HostSelectionRound { client, table, ranking, .. }: &mut HostSelectionRound<'_>,
@@ -199,6 +198,7 @@ impl ReservationRequester {
         while let [next, rest @ ..] = remaining {
             remaining = rest;
             let Some(grant) = self.request_reservation(client, next.host, console) else {
+                // A probing round only asks which hosts are ready, so it must reach all of them.
                 if self.has_had_partial_grant
                     && !self.waiter.is_probing()
                     && !has_enough_hosts(&[&reserved[..], remaining].concat())
@@ -242,7 +242,7 @@ impl ReservationRequester {
     }
 
     /// Sends `claim` through the local daemon. Returns `None` if there is no answer yet. An error is kept in
-    /// `connection_error` and also gives `None`, unless it shows that the daemon has no reservations.
+    /// `connection_error`.
     pub(super) fn send_claim(
         &mut self,
         client: &mut Client,

@@ -1,4 +1,4 @@
-//! Detects a request that no known host could ever satisfy.
+//! Tells the user at once if no known host could ever satisfy a request, so that it does not wait for ever.
 
 use std::time::Duration;
 
@@ -30,11 +30,8 @@ impl ReservationRequester {
         !host.collector && query.could_become_eligible(host, table) && self.has_requested_gpus(host) == Some(true)
     }
 
-    /// Fails if too few known hosts could ever satisfy the request. Logins and listings are checked only if they want
-    /// GPUs. A waiting request other than a job only gets one warning, unless the hosts' limits are the cause.
-    ///
-    /// For a waiting request, the hosts that are down count too, and the verdict is postponed while the daemon or a GPU
-    /// sensor may still be starting.
+    /// Fails if too few known hosts could ever satisfy the request. Logins and host listings are checked only if they
+    /// want GPUs.
     pub(super) fn check_request_is_feasible(
         &mut self,
         query: &HostQuery,
@@ -52,9 +49,10 @@ impl ReservationRequester {
             || table.hosts.iter().filter(|host| !host.collector && query.could_become_eligible(host, table));
         let matching_hosts: Vec<_> = table.hosts.iter().filter(|host| self.could_run_job(query, table, host)).collect();
         let capable_host_count = matching_hosts.iter().filter(|host| self.exceeded_limit(host).is_none()).count();
-        // Once this flag is true, later calls return above, so a notice or warning appears only once.
+        // The flag means that the check is over, whatever its result, so each message appears only once.
         self.is_feasibility_known = capable_host_count >= self.host_count;
 
+        // A request that may wait is not judged while the daemon or a GPU sensor may still be starting.
         let will_wait = self.wait_limit != WaitLimit::None;
         let are_gpu_metrics_pending = self.gpus.is_some()
             && clock::now().since(self.started) < SENSOR_STARTUP_GRACE
@@ -67,8 +65,9 @@ impl ReservationRequester {
 
         let mut down_hosts_note = String::new();
         if will_wait {
-            // Also count the hosts that have expired from the table. An expired host without readings is undecided if
-            // the request needs readings, or if a limit rules out a matching host and might also apply there.
+            // Also count the hosts that have been down for so long that they have left the table. Their sizes and
+            // labels (*readings*) may be unknown. Where those matter, the host is `undecided`, and is only named in the
+            // message.
             let needs_readings = self.needs_readings(query) || capable_host_count < matching_hosts.len();
             let known_hosts = query.known_hosts(table).hosts;
             // `known_hosts` starts with the hosts of `table`, and the expired ones follow.
@@ -136,6 +135,7 @@ impl ReservationRequester {
         };
 
         let message = message + &down_hosts_note;
+        // A login, listing or worker that may wait only gets a warning.
         if !will_wait || self.purpose == ReservationPurpose::Job {
             return Err(Failure::new(Exit::NoEligibleHost, message, hint));
         }
@@ -143,7 +143,7 @@ impl ReservationRequester {
         Ok(())
     }
 
-    /// Whether the request asks for a size, a GPU or a label, so that a host's name is not enough to judge it.
+    /// Whether the request asks for a size, a GPU or a label.
     fn needs_readings(&self, query: &HostQuery) -> bool {
         self.gpus.is_some() || needs_cpus_or_memory(&self.job) || query.needs_host_properties()
     }

@@ -18,12 +18,12 @@ pub(crate) type GrantedGpus = BTreeMap<NodeId, u32>;
 /// Waits until enough hosts have granted the request, and limits `query` to them. The returned table predates the
 /// grants, so it does not show them as taken.
 ///
-/// Each *round* ranks the hosts again and asks them for grants. The granting hosts are enough if they lack no CPUs, and
-/// their number reaches `host_count`, `--min` and the result of `choose_hosts`.
+/// Each *round* ranks the hosts again and asks them for grants. It needs at least `host_count` and `--min` hosts. Two
+/// callbacks can ask for more:
 ///
-/// `choose_hosts` may change the round's ranking, and returns how many of its first hosts it wants.
-/// `count_missing_cpus` returns how many of the requested CPUs the given hosts lack. For no hosts, that is the
-/// requested total, or zero if the command asks for none.
+/// - `choose_hosts` returns how many hosts the command wants. It may also change the ranking.
+/// - `count_missing_cpus` returns how many more CPUs are needed. If the command wants 64, it returns 16 for hosts that
+///   offer 48, and 64 for no hosts.
 pub(crate) fn wait_for_hosts(
     query: &mut HostQuery,
     gpus: Option<&GpuRequest>,
@@ -38,8 +38,8 @@ pub(crate) fn wait_for_hosts(
     requester.job.hosts = u16::try_from(min_hosts).unwrap_or(u16::MAX);
     // `false`: a listing reserves no CPUs or memory.
     requester.waiter = requester.waiter.clone().with_job(requester.job.hosts, false);
-    // A request for a total of CPUs may be met by other hosts than the requests before it, so it does not wait behind
-    // them in the local daemon's queue.
+    // A request for a total of CPUs does not queue behind the user's earlier requests, because other hosts may satisfy
+    // it.
     if count_missing_cpus(&[]) > 0 {
         requester.use_separate_queue();
     }

@@ -1,12 +1,10 @@
-//! The reservation loop of `run`, `workers`, `smarterSSH --gpu` and `--wait`. [`attempts`] and [`listing`] use it.
+//! Makes a command wait until hosts have room for it, and reserves that room. `run`, `workers`, `smarterSSH --gpu` and
+//! `--wait` use it.
 //!
-//! [`ReservationRequester::retry_until_hosts_acquired`] repeats a [`HostSelectionRound`] until it succeeds: it fetches and
-//! ranks the hosts, lets the caller claim some, reports progress and sleeps. `turns` waits in the local queue, `claims` talks
-//! to the hosts, `suitability` applies their limits, and `feasibility` rejects a request that can never succeed.
-//!
-//! A *claim* asks one host for resources, and a *grant* is its consent. A request waits in two places: in the local
-//! daemon for its *turn* among its user's requests, and then in the queues of the hosts. Once the work starts, a
-//! process on the host, the *holder*, renews the grant. See `docs/internals/reservations.md`.
+//! If a command has to queue, it first waits in the local daemon for its *turn* among its user's requests. It then
+//! repeats *rounds* until it succeeds or its time is up. Each round ranks the hosts and sends *claims*, each of which
+//! asks one host for resources. A host answers with a *grant*, or queues the claim. Once the work starts, a process on
+//! the host, the *holder*, renews the grant. See `docs/internals/reservations.md`.
 
 pub mod attempts;
 mod claims;
@@ -100,7 +98,6 @@ pub(crate) struct GrantedReservation {
     pub resources: Resources,
 }
 
-/// One attempt to obtain hosts.
 pub(crate) struct HostSelectionRound<'a> {
     pub client: &'a mut Client,
     pub table: &'a HostTable,
@@ -109,7 +106,8 @@ pub(crate) struct HostSelectionRound<'a> {
     pub are_hosts_unreachable: bool,
 }
 
-/// One command's request, from the first claim to the last.
+/// One command's request. The submodules share this state: `turns` waits in the local queue, `claims` talks to the
+/// hosts, `suitability` applies their limits, and `feasibility` rejects an impossible request.
 #[derive(Debug)]
 pub(crate) struct ReservationRequester {
     waiter: Waiter,
@@ -130,7 +128,8 @@ pub(crate) struct ReservationRequester {
     is_registered: bool,
     /// Why the last round failed.
     wait_reason: Option<WaitReason>,
-    /// When the request first avoided a host that failed it. After 10 s, later requests stop waiting behind it.
+    /// When the request first found a host eligible that had failed it. 10 s later, the user's other requests may
+    /// overtake it.
     avoiding_hosts_since: Option<Timestamp>,
     /// The hosts whose last claim also described the job, which older daemons do not understand.
     hosts_sent_claim_details: BTreeSet<NodeId>,
@@ -416,7 +415,7 @@ impl ReservationRequester {
         }
     }
 
-    /// Ends a round that failed with `failure`. Sleeps until the next round, or returns the error if there will be none.
+    /// Sleeps until the next round, or returns `failure` if there will be none.
     fn end_failed_selection_round(
         &mut self,
         query: &HostQuery,
@@ -424,8 +423,8 @@ impl ReservationRequester {
         mut failure: Failure,
         console: &Console,
     ) -> Result<(), Failure> {
-        // A request that may wait retries if hosts are lacking or unreachable. One that may not wait retries only if
-        // they are lacking, and at most briefly. Any other failure is final.
+        // A lack of hosts is retried until the time is up, which is very soon if the request may not wait. Unreachable
+        // hosts are retried only if the request may wait. Any other failure is final.
         let lacks_hosts = !*are_hosts_unreachable && matches!(failure.exit, Exit::NoEligibleHost | Exit::Partial);
         let is_retryable = lacks_hosts || *are_hosts_unreachable && self.wait_limit != WaitLimit::None;
         self.has_seen_host_shortage |= lacks_hosts;
@@ -489,8 +488,7 @@ impl ReservationRequester {
         for host in hosts.into_iter().filter(|host| shortlist.contains(&host.id)) {
             // A claim that accepts no GPU or job slot only takes a place in the queue.
             let claim = self.build_claim(host, 0);
-            // If the first call returns an answer, that may belong to the previous round's claim, so send this one
-            // again.
+            // An immediate answer may belong to the previous round's claim, so send this claim again.
             if self.send_claim(client, host.id, claim).is_some() {
                 self.send_claim(client, host.id, claim);
             }

@@ -1,4 +1,7 @@
-//! Keeps a request away from hosts whose size, limits or version rule it out.
+//! Keeps a job or login away from hosts that are too small for it, or whose configured limits forbid it.
+//!
+//! Hosts with an older peermon ignore `--cpus`, `--memory` and `--time`. A request with these options uses them only if
+//! too few newer hosts could run it.
 
 use std::collections::BTreeMap;
 
@@ -64,8 +67,6 @@ impl ReservationRequester {
         self.exceeded_limit(host).is_none() && !(self.should_skip_older_hosts && runs_older_version(host))
     }
 
-    /// Excludes hosts whose limits the request exceeds. Also excludes older hosts that cannot honour an option, once
-    /// enough current hosts could run the job.
     pub(super) fn exclude_unsuitable_hosts(
         &mut self,
         query: &HostQuery,
@@ -141,9 +142,8 @@ impl ReservationRequester {
         ))
     }
 
-    /// Whether to use the local daemon's queue, which older daemons lack. A request for CPUs or memory needs the queue,
-    /// so it always tries; `check_local_daemon` rejects it if the daemon is known to be old. Any other request uses the
-    /// queue only if the table shows that the daemon has one.
+    /// Whether to use the local daemon's queue, which older daemons lack. A request for CPUs or memory cannot do
+    /// without the queue, so it always tries.
     pub(super) fn expects_local_queue(&self, table: &HostTable) -> bool {
         let Resources { cpus, memory_mib, .. } = self.job.resources;
         cpus > 0 || memory_mib > 0 || table.hosts.iter().any(|host| host.id == table.own && !runs_older_version(host))

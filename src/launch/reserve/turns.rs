@@ -1,7 +1,7 @@
-//! Keeps a request in the queue of the local daemon, and sleeps while earlier requests of its user have the turn.
+//! Makes a user's waiting commands take turns, so that they do not all ask the hosts at once.
 //!
-//! Only a request that has the *turn* may ask hosts for a reservation. It waits behind requests of the same *shape*, a
-//! hash that is equal if the same hosts can serve them. The daemon announces changes through a subscription.
+//! The local daemon keeps the queue. A request waits behind earlier ones of the same *shape*, which means that the same
+//! hosts can serve them. It sleeps until the daemon gives it the *turn*, and only then asks hosts for a reservation.
 
 use std::thread;
 use std::time::Duration;
@@ -85,8 +85,8 @@ impl ReservationRequester {
                 }
             };
 
-            // `Ok(false)` means that no event has arrived. The wait has two parts, so that the queue position is
-            // printed only if the first part passes without an event.
+            // Wait up to a second in silence. If no event arrives (`Ok(false)`), print the queue position once, and
+            // wait on.
             let mut event = Ok(false);
             if !has_reported {
                 event = subscription.wait_for_event(self.clamp_to_wait_limit(message_due_at.since(clock::now())));
@@ -127,8 +127,8 @@ impl ReservationRequester {
         if self.is_registered
             && let Ok(mut client) = Client::connect(&query.daemon, &query.settings.environment)
         {
-            // Report the status before leaving. A detached job stays in the queue until it has started, because the
-            // process that manages it has registered it too. As `Starting`, it does not use up a turn.
+            // A detached job stays queued after this, because the process that manages it has registered it too. Report
+            // it as `Starting` first, so that it does not use up a turn.
             self.wait_reason = is_starting.then_some(WaitReason::Starting);
             let _ = self.report_waiting(&mut client).and_then(|_| client.dequeue(&[self.job.id]));
         }

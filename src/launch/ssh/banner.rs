@@ -1,7 +1,7 @@
-//! A probe that accepts only a host that has sent its ssh banner.
+//! Finds the best host whose sshd really answers, by waiting for its greeting (the *banner*).
 //!
-//! The ordinary probe settles for a silent connection if it finds nothing better. A sticky choice must not, because it
-//! would tie the user to a hung sshd.
+//! The ordinary probe settles for a silent connection if it finds nothing better. A choice that later logins will keep
+//! must not, because it would tie the user to a hung sshd.
 
 use std::net::TcpStream;
 use std::thread;
@@ -27,6 +27,7 @@ pub(crate) fn first_host_with_ssh_banner(
 ) -> ProbeSummary {
     let start = Instant::now();
     let mut results = Vec::new();
+    // Each pass runs the ordinary probe on the hosts that have no result yet.
     while results.len() < hosts.len() {
         let tried_count = results.len();
         let rest = &hosts[tried_count..];
@@ -49,7 +50,7 @@ pub(crate) fn first_host_with_ssh_banner(
             return ProbeSummary { results, connection: outcome.connection };
         }
 
-        // The chosen host stayed silent. Count it as failed, and continue with the hosts that were not tried.
+        // The chosen host stayed silent, so count it as failed.
         let failed = outcome.results.into_iter().take_while(|result| *result != ProbeResult::NotTried);
         results.extend(failed.map(|result| if result == ProbeResult::Chosen { ProbeResult::NoBanner } else { result }));
     }

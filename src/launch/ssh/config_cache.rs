@@ -1,7 +1,8 @@
-//! Remembers the output of `ssh -G`, which would otherwise take a quarter of the time of a job on a reused connection.
+//! Speeds up short jobs by caching the output of `ssh -G`, which prints ssh's settings for a host. That command would
+//! take a quarter of the time of a job on a reused connection.
 //!
-//! An entry's name is a hash of ssh's arguments and files, so a change applies at once. A configuration that depends on
-//! more than its files is never cached. If an entry cannot be written, ssh is asked again.
+//! The cache's key is a hash of ssh's arguments and configuration files, so an edit applies at once. A configuration
+//! that depends on anything else, as with `Match exec`, is never cached.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};

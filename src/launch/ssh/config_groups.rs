@@ -1,6 +1,6 @@
-//! Gets ssh's configuration for many destinations with few runs of `ssh -G`, which take several milliseconds each.
+//! Gets ssh's settings for many hosts quickly. `ssh -G` prints them for one host, and takes several milliseconds.
 //!
-//! Destinations to which the same lines apply share one run. ssh itself still interprets those lines.
+//! Hosts to which the same lines of ssh_config apply form a group, and share one run.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -11,9 +11,8 @@ use super::config_cache::{ConfigFile, content_lines, split_keyword};
 use super::effective::EffectiveConfig;
 use super::known_hosts::matches_patterns;
 
-/// The configuration of a group of destinations.
 pub(super) struct GroupConfig {
-    /// Whether the destinations have a `HostName`. Its value in `effective` is valid only for the first of them.
+    /// Whether ssh_config gives each destination a `HostName`. The one in `effective` is only the first destination's.
     pub is_mapped: bool,
     pub effective: EffectiveConfig,
 }
@@ -65,8 +64,11 @@ fn parse_line(line: &str) -> (String, String) {
     (keyword, value.trim_start_matches([' ', '\t', '=']).replace('"', ""))
 }
 
-/// The key by which destinations are grouped: the lines of one file that apply to `destination`. If their effect may
-/// depend on the name itself, as with `Match host`, the key is that name, and no run is shared.
+/// The lines of one file that apply to `destination`. Destinations with equal results share a run, as `lab1` and `lab2`
+/// do under `Host lab*`.
+///
+/// If the settings may depend on the name itself, as with `Match host`, this returns the name, so that nothing is
+/// shared.
 fn applicable_lines(lines: &[(String, String)], destination: &str) -> String {
     let mut text = String::new();
     let mut is_active = true;

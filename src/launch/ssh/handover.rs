@@ -1,8 +1,10 @@
-//! Hands a probed connection to ssh through ProxyCommand and ProxyUseFdpass, so that sshd sees no abandoned connection.
+//! Lets ssh log in over the connection with which peermon has tested the host, because sshd penalises abandoned
+//! connections.
 //!
-//! The probe's socket goes to a helper process (`ssh-config keep`). ssh then runs `ssh-config take` as its
-//! ProxyCommand, which fetches the socket and passes it on. ssh runs that command in the user's shell, so a shell that
-//! prints at startup rules the handover out.
+//! 1. A background helper, `peermon ssh-config keep`, receives the connection and keeps it open.
+//! 2. ssh runs `peermon ssh-config take` as its ProxyCommand, which fetches the connection and passes it to ssh.
+//!
+//! ssh runs a ProxyCommand in the user's shell, so no handover is tried if that shell prints anything at startup.
 
 use std::env;
 use std::ffi::OsStr;
@@ -30,15 +32,13 @@ const SHELLS_WITHOUT_STARTUP_OUTPUT: [&str; 10] =
 /// Time allowed for other shells to start. A slower one would delay every login.
 const SHELL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Limit on the output read from a shell under test.
 const SHELL_OUTPUT_BYTES_MAX: u64 = 1 << 10;
 
-/// Used if SHELL is not set.
 const DEFAULT_SHELL: &str = "/bin/sh";
 
-/// A channel for passing one connection to ssh.
 pub(crate) struct SshSocketPasser {
     helper: handover::SocketPassingHelper,
+    /// The shell that started the helper. It is kept only to be reaped.
     shell_process: Child,
     program: String,
 }
@@ -82,7 +82,6 @@ impl SshSocketPasser {
 }
 
 impl Drop for SshSocketPasser {
-    /// Reaps the shell, which ssh would leave as a zombie.
     fn drop(&mut self) {
         let _ = self.shell_process.wait();
     }
@@ -111,7 +110,8 @@ fn is_shell_silent(shell: &Path, program: &str) -> bool {
     run_as_proxy_command(shell, &format!("exec '{program}' --version")).is_some_and(|output| output == version_line())
 }
 
-/// bash reads BASH_ENV, and a top-level bash reads ~/.bashrc if its input is a socket, as in a ProxyCommand.
+/// bash always reads BASH_ENV. In a ProxyCommand it also reads ~/.bashrc, unless SHLVL shows that it runs below another
+/// shell.
 fn bash_reads_startup_file() -> bool {
     let value = |name| env::var(name).unwrap_or_default();
     !value("BASH_ENV").is_empty()

@@ -1,4 +1,5 @@
-//! Stores the user's last host in a private file, for `smarterSSH --back`.
+//! Remembers the user's last host, so that `smarterSSH --back` can return there, and so that a quickly repeated login
+//! is recognised.
 
 use std::fs;
 use std::path::PathBuf;
@@ -24,9 +25,10 @@ const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(120);
 /// What `smarterSSH` starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SessionKind {
-    /// A shell, or a command with a terminal. It returns to the host of the last such session.
+    /// A shell, or a command with a terminal. `--back` uses the host of the last interactive session.
     Interactive,
-    /// Anything else. It returns to the last host of either kind, so that a script can send several commands to one host.
+    /// Anything else. `--back` uses the last host of either kind, so that a script can send several commands to one
+    /// host.
     Command,
 }
 
@@ -56,13 +58,13 @@ pub(crate) fn just_tried(environment: &Environment) -> Option<String> {
     fs::read_to_string(file).ok()
 }
 
-/// Whether one of the user's last two attempts went to `host`. Logins can alternate between two hosts that both refuse.
+/// Whether the user has just tried `host`, or is alternating between it and another host.
 pub(crate) fn is_repeated(environment: &Environment, host: &HostView) -> bool {
     if just_tried(environment).is_some_and(|name| name == host.name.as_str()) {
         return true;
     }
 
-    // The list has one entry per host, newest first, so its second is the other host of an alternating pair.
+    // The list has one entry per host, newest first. After logins to `a` and then `b`, index 1 is `a`.
     let logins = recent_logins::load(environment).unwrap_or_default();
     let Some(earlier) = logins.get(1) else { return false };
     earlier.host == host.name && clock::wall_seconds().abs_diff(earlier.unix_seconds) < RETRY_INTERVAL_MAX.as_secs()

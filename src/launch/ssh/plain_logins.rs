@@ -1,8 +1,8 @@
-//! Lets a program that runs plain `ssh DESTINATION`, such as mpirun, reach the hosts that peermon's own logins reach.
+//! Lets mpirun and similar programs, which run plain `ssh`, log in to the hosts of a host file.
 //!
-//! If a host's name does not resolve, peermon's logins pass its address in an option. A host file cannot hold options,
-//! so it lists the address instead. This copies the host's trusted keys to that address in `known_hosts`, and warns if
-//! ssh settings apply only to the name.
+//! If a host's name does not resolve, the file lists another *destination*, such as its address. ssh may know the
+//! host's key only under the name, so this module copies the key to the destination in `known_hosts`. It also warns if
+//! the user's ssh settings apply only to the name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -66,7 +66,8 @@ impl<'a> PlainLogins<'a> {
                 self.unverifiable_hosts.insert(host.name.to_owned());
                 continue;
             };
-            // Skip a file outside `directory` if ssh accepts unknown keys anyway. It would cause an error below.
+            // A file outside `directory` must not be changed. That is an error only if ssh would reject the unknown
+            // key.
             if file.starts_with(directory) || !accepts_unknown_keys(&config.effective) {
                 let (lines, names) = additions.entry(file.clone()).or_default();
                 lines.push_str(&missing_lines);
@@ -102,8 +103,8 @@ impl<'a> PlainLogins<'a> {
         console: &Console,
     ) -> Result<String, Failure> {
         let by_name = self.configs.config_for(host.name);
-        // `trusted` holds the name's entries, from which keys may be copied. Nothing is copied if the name or the
-        // destination has a `HostName` setting, because ssh then looks the keys up under another name.
+        // `trusted` holds the entries that may be copied. There are none if either name has a `HostName` setting,
+        // because ssh then looks the keys up under that.
         let trusted = if by_name.is_mapped || self.is_mapped(&host.destination) {
             BTreeSet::new()
         } else {
@@ -116,7 +117,8 @@ impl<'a> PlainLogins<'a> {
 
         let names = known_hosts::lookup_names(&host.destination, config);
         let present = self.known_hosts.find(&names, config)?;
-        // Without a key to copy, the name relies on an authority or on its own StrictHostKeyChecking.
+        // The destination has no entry and gets none. The name may pass through a certificate authority or a laxer
+        // check.
         if present.is_empty() && trusted.iter().all(|entry| entry.role == KeyRole::Authority) {
             self.unverifiable_hosts.insert(host.name.to_owned());
         }

@@ -1,7 +1,7 @@
-//! Works out the destination, options and addresses with which ssh reaches a host.
+//! Decides whether ssh reaches a host by its name or by its address.
 //!
-//! A host chooses its own name, so ssh gets the bare name only if it resolves to that host or ssh_config maps it.
-//! Otherwise ssh is given the address.
+//! Any host can claim any name. ssh therefore gets the bare name only if it resolves to that host, or if the user's
+//! ssh_config *maps* it with a `HostName`. Otherwise ssh is given the address.
 
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
@@ -24,8 +24,7 @@ pub(crate) enum NameStatus {
     Configured,
     /// It resolves to the host.
     Verified,
-    /// Only an earlier lookup resolved it to the host. Jobs still get their environment, but the name is otherwise
-    /// unverified.
+    /// It does not resolve now, but an earlier lookup resolved it to the host.
     Remembered,
     /// It does not exist, or resolves to other addresses.
     Mismatched,
@@ -54,7 +53,6 @@ pub(crate) struct Route {
     pub destination: String,
     /// The port that ssh uses, or 0 if `without_probing` has skipped `ssh -G`.
     pub port: u16,
-    /// Whether TCP keep-alive is enabled.
     pub keep_alive: bool,
     pub name_status: NameStatus,
     /// The forwardings configured for a host whose name could not be verified.
@@ -63,13 +61,11 @@ pub(crate) struct Route {
     pub probe_addresses: Result<Vec<IpAddr>, String>,
     /// What the probe reports if there is no address.
     target_without_addresses: ProbeTarget,
-    /// The configuration for this destination and these options, if ssh has been asked for it.
+    /// The output of `ssh -G` for this destination and these options. It is dropped when either changes.
     pub config: Option<EffectiveConfig>,
 }
 
 impl Route {
-    /// Uses the name if it resolves to an advertised address or ssh_config maps it. Otherwise uses the address, with
-    /// the name as host key alias.
     pub fn resolve(login: &LoginSettings, host: &HostView) -> Self {
         let name = host.name.as_str();
         if login.host_naming == HostNamingMode::Addresses {
@@ -134,11 +130,10 @@ impl Route {
     /// This is safe only if ssh is handed a connection to that address, and so looks nothing up.
     pub fn keep_name(&mut self) {
         self.options.clear();
-        // Drop any configuration, because the options have changed. Keep only the record that `ssh -G` failed.
+        // Keep only the record that `ssh -G` failed.
         self.config.take_if(|config| !config.has_failed);
     }
 
-    /// The target of the probe.
     pub fn probe_target(&self) -> ProbeTarget {
         match &self.probe_addresses {
             Err(_) => ProbeTarget::SkipProbe,
@@ -163,6 +158,7 @@ impl Route {
         Self { options: vec!["-o".into(), host_key_alias_option(host.name.as_str())], config, ..route }
     }
 
+    /// The route for a name that ssh_config does not map. `answer` is `None` if the lookup got no answer.
     fn by_name(
         login: &LoginSettings,
         host: &HostView,

@@ -1,5 +1,7 @@
-//! Queries the configuration of the ssh process that has started peermon to choose a host for an alias (`ssh lab`). It
-//! runs that ssh again with `-G` and the same arguments.
+//! Finds out which settings the user's ssh would apply to a host.
+//!
+//! For an alias such as `ssh lab`, ssh starts peermon to choose the host. peermon then runs that same ssh again with
+//! `-G`, which only prints the settings.
 
 use std::ffi::OsString;
 use std::fs;
@@ -39,8 +41,10 @@ impl CallingSsh<'_> {
         )
     }
 
-    /// The lower-case keywords of the `Host` blocks that name the alias. They come from the files that `ssh -v` lists,
-    /// because `ssh -G` cannot show whether a block sets an option to its default value.
+    /// The keywords that the user has set for the alias, in lower case.
+    ///
+    /// `ssh -G` prints `port 22` whether or not the user wrote it. This therefore reads the alias's `Host` blocks from
+    /// the files that `ssh -v` lists.
     pub fn alias_keywords(&self) -> Vec<String> {
         // Only -F selects files. Other options could hide the log or require a command.
         let mut command = Command::new(&self.program);

@@ -1,7 +1,7 @@
-//! The paths of peermon's files in `~/.ssh`.
+//! The files in `~/.ssh` that make an alias such as `ssh lab` connect to the best host.
 //!
-//! Each alias (`ssh lab`) has a *drop-in* file, which `~/.ssh/config` includes. A *pick*, or host choice file, holds
-//! the host that was chosen for one ssh process.
+//! Each alias has a *drop-in* file, which `~/.ssh/config` includes. The drop-in runs peermon, which writes the chosen
+//! host to a *pick*, or host choice file. The drop-in then includes all picks of its alias.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -12,10 +12,8 @@ use super::failure_from_write_error;
 use crate::cli::exit::{Exit, Failure};
 use crate::model::HostName;
 
-/// The extension of drop-in files.
 const DROP_IN_EXTENSION: &str = "conf";
 
-/// The subdirectory for picks that ssh has read.
 pub(super) const USED_HOST_CHOICES_DIR: &str = "read";
 
 /// The user's `~/.ssh`.
@@ -23,7 +21,6 @@ pub(super) const USED_HOST_CHOICES_DIR: &str = "read";
 pub(super) struct SshDirectory(PathBuf);
 
 impl SshDirectory {
-    /// The current user's directory.
     pub fn for_current_user() -> Result<Self, Failure> {
         let home = dirs::home_dir().filter(|home| home.is_absolute());
         home.map(|home| Self(home.join(".ssh"))).ok_or_else(|| {
@@ -57,12 +54,11 @@ impl SshDirectory {
         self.peermon_dir().join("picks")
     }
 
-    /// Used picks move here, so that other ssh processes need not evaluate them.
+    /// A pick moves here once ssh has read it, because each included pick slows other logins.
     pub fn used_choices_dir(&self) -> PathBuf {
         self.host_choices_dir().join(USED_HOST_CHOICES_DIR)
     }
 
-    /// The drop-in file of an alias.
     pub fn drop_in_path(&self, name: &HostName) -> PathBuf {
         self.peermon_dir().join(format!("{name}.{DROP_IN_EXTENSION}"))
     }
@@ -85,7 +81,6 @@ impl SshDirectory {
             .collect()
     }
 
-    /// Creates missing directories with mode 0700.
     pub fn create(&self) -> Result<(), Failure> {
         self.create_private_dirs(&[&self.0, &self.peermon_dir(), &self.host_choices_dir()])
     }

@@ -1,8 +1,8 @@
-//! Computes the ssh_config lines (the *pick*) with which an alias such as `ssh lab` logs in as `ssh HOST` would.
+//! Makes an alias such as `ssh lab` log in to the chosen host as `ssh HOST` would.
 //!
-//! ssh matches `Host` blocks against the alias, so those of the chosen host do not apply. This compares the output of
-//! `ssh -G` for both names, and copies what differs. If `Host node3` sets `Port 2222`, a pick of node3 sets that port
-//! too.
+//! ssh matches `Host` blocks against the alias, so it misses the user's settings for the chosen host. peermon therefore
+//! compares the output of `ssh -G` for both names, and gives ssh the differences as extra lines. If `Host node3` sets
+//! `Port 2222` and node3 is chosen, the lines set that port too.
 
 use std::net::IpAddr;
 use std::slice;
@@ -15,7 +15,6 @@ use crate::model::HostView;
 use crate::os::net::addresses::is_local;
 use crate::os::net::resolver::PendingNameLookups;
 
-/// The settings that a login may need.
 const LOGIN_KEYWORDS: [&str; 22] = [
     "user",
     "port",
@@ -41,7 +40,7 @@ const LOGIN_KEYWORDS: [&str; 22] = [
     "pubkeyacceptedalgorithms",
 ];
 
-/// The settings that extend trust. A host chooses its own name, so they require a verified one.
+/// The settings that extend trust. Any host can claim any name, so they are copied only if `verify_name` accepts it.
 const TRUST_KEYWORDS: [&str; 5] =
     ["stricthostkeychecking", "verifyhostkeydns", "gssapidelegatecredentials", "gssapikeyexchange", "gssapitrustdns"];
 
@@ -51,11 +50,10 @@ const UNCONFIGURED_NAME: &str = "0-unconfigured";
 /// How the calling ssh reaches one host.
 #[derive(Clone)]
 pub(super) struct HostSettings {
-    /// The pick's lines, in the syntax of ssh_config.
+    /// The extra lines, in the syntax of ssh_config.
     pub lines: Vec<String>,
     /// The addresses to probe.
     pub addresses: Vec<IpAddr>,
-    /// The configuration that results.
     pub config: EffectiveConfig,
 }
 
@@ -69,11 +67,12 @@ impl HostSettings {
         let (hostname, mut addresses) =
             verified.unwrap_or_else(|| (advertised.unwrap_or(host.address).to_string(), Vec::new()));
 
+        // The steps below rely on `HostName` being the first of these lines, and `HostKeyAlias` the last.
         let mut lines = vec![format!("HostName {}", hostname.replace('%', "%%")), format!("HostKeyAlias {name}")];
         let mut config = ssh.config_for(ssh.alias, &lines);
 
-        // With `Match final`, ssh also applies the `Host` blocks of the new `HostName`. A `RemoteCommand` there would
-        // make ssh refuse any other command, so turn it off unless it also applies with the host's address.
+        // The host's own `RemoteCommand` would make ssh refuse any other command, such as scp's. It can apply here
+        // through `Match final`. Turn it off, unless it would also apply with the host's address.
         let address_line = format!("HostName {}", host.address);
         if !accepts_command(&config)
             && let by_address = ssh.config_for(ssh.alias, slice::from_ref(&address_line))
@@ -95,8 +94,8 @@ impl HostSettings {
             config = ssh.config_for(ssh.alias, &lines);
         }
 
-        // If no key is recorded under the host's name, replace the last line, `HostKeyAlias`, so that ssh looks where
-        // `ssh HOST` would. That needs a verified name, or the user's own `HostKeyAlias`.
+        // If no key is recorded under the host's name, look where `ssh HOST` would. That needs a verified name, or the
+        // user's own `HostKeyAlias`.
         let is_key_recorded = has_host_key(name, &config);
         if !is_key_recorded && (is_verified || by_name.host_key_alias.is_some()) {
             let key_name = key_alias(name, &hostname, &by_name);
@@ -177,8 +176,9 @@ fn has_host_key(name: &str, config: &EffectiveConfig) -> bool {
     entries.is_ok_and(|entries| entries.iter().any(|entry| entry.role == KeyRole::Host))
 }
 
-/// Chooses the `HostKeyAlias`: the plain `name` if the key is recorded under it, as aliases of earlier releases did,
-/// and otherwise the name that `ssh HOST` looks up. `None` lets ssh search with and without the port.
+/// The name under which ssh should look up the host's key. `None` lets ssh search with and without the port.
+///
+/// On port 2222, `ssh node3` looks up `[node3]:2222`, but earlier releases of peermon recorded the key under `node3`.
 fn key_alias(name: &str, hostname: &str, by_name: &EffectiveConfig) -> Option<String> {
     let names = lookup_names(hostname, by_name);
     if names == [name] {

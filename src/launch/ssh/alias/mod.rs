@@ -1,8 +1,8 @@
-//! An ssh alias (`ssh lab`) that connects to the best host, also for scp, rsync and git.
+//! Installs and removes an ssh alias (`ssh lab`) that connects to the best host, also for scp, rsync and git.
 //!
-//! `~/.ssh/config` includes one drop-in file per alias. Its `Match exec` runs peermon, which writes a *pick*: a
-//! configuration fragment that the drop-in then includes. A pick matches only the ssh process it was written for.
-//! Without a pick, ssh treats the alias as an ordinary host name.
+//! `~/.ssh/config` includes one *drop-in* file per alias. The drop-in makes ssh run peermon, which writes the chosen
+//! host's settings to a *pick* file. ssh reads that file next. Without a pick, ssh treats the alias as an ordinary host
+//! name.
 
 mod caller;
 mod command_line;
@@ -30,7 +30,6 @@ use options::AliasOptions;
 use directory::SshDirectory;
 pub(crate) use directory::ssh_safe_path;
 
-/// Creates or updates an alias.
 pub(crate) fn install(args: &AliasOptions, console: &Console) -> Result<Exit, Failure> {
     check_options(&args.choose, &args.client, console)?;
     let directory = SshDirectory::for_current_user()?;
@@ -157,7 +156,6 @@ pub(crate) fn remove(name: Option<&HostName>, console: &Console) -> Result<Exit,
     Ok(Exit::Success)
 }
 
-/// Removes the Include line.
 fn remove_include(directory: &SshDirectory) -> Result<(), Failure> {
     let config = directory.config_path();
     let old_config = read_or_empty(&config)?;

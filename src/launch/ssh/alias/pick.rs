@@ -94,8 +94,8 @@ fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console
     atomic_file::write_unsynced(&path, &text).map_err(|error| failure_from_write_error(&path, &error))?;
     remove_expired_choice_files(directory, &pid_namespace, &path);
 
-    // Record the choice, unless ssh will ignore it and use a running ControlMaster. That is assumed if both the chosen
-    // host and the bare alias find a master, because the `ControlPath` then seems not to depend on the host.
+    // Do not record a choice that ssh will ignore in favour of a running shared connection (ControlMaster). That is
+    // assumed if ssh finds such a connection both with and without the choice.
     let will_ssh_ignore_choice =
         destination.settings.config.has_control_master && ssh.config_for(ssh.alias, &[]).has_control_master;
     if will_connect
@@ -108,7 +108,6 @@ fn write_host_choice_file(args: &AliasOptions, directory: &SshDirectory, console
     Ok(Exit::Success)
 }
 
-/// The chosen destination.
 struct Destination {
     host: HostView,
     settings: HostSettings,
@@ -184,8 +183,8 @@ fn sets_proxy(arguments: &[OsString]) -> bool {
     })
 }
 
-/// The pick matches only the ssh process `owner`, and moves itself away once read. It uses `sh` because the user's
-/// shell is unknown.
+/// The pick's text. Its `Match exec` line runs two scripts: the first fails unless ssh is the process `owner`, and the
+/// second moves the used pick away. They run in `sh`, because the user's shell is unknown.
 fn host_choice_file_text(
     args: &AliasOptions,
     destination: &Destination,

@@ -1,7 +1,8 @@
-//! Lets a job reuse the ssh connection of an earlier one.
+//! Saves a job the login, by reusing the ssh connection of an earlier job.
 //!
-//! A connection carries one job at a time, so it stays within any `MaxSessions`, and a job may close it without affecting another.
-//! The ssh that opens it leaves a master behind (`ControlPersist`), which exits once it has been idle for a few seconds.
+//! The first job's ssh leaves a *master* process behind, which keeps the connection open for a few idle seconds. A
+//! connection carries one job at a time. It thus stays within sshd's `MaxSessions`, and a job may close it without
+//! affecting another.
 
 pub mod control;
 pub mod pool;
@@ -58,8 +59,8 @@ impl PooledConnection {
 pub(crate) struct ConnectionReuse {
     /// False after an idle connection has failed, because the others are probably dead too.
     pub should_reuse_idle_connections: bool,
-    /// Whether `[ssh] names` is set. It decides whether the agent is forwarded to some hosts, so jobs that differ in it
-    /// must not share a connection.
+    /// Whether `[ssh] names` is set. That can change whether ssh forwards the agent, so jobs that differ in it share no
+    /// connection.
     has_trusted_names_setting: bool,
     has_warned: Cell<bool>,
 }
@@ -91,7 +92,7 @@ impl ConnectionReuse {
         let files: Vec<Vec<u8>> = ConfigFile::list(&login.options).iter().map(ConfigFile::read).collect();
         let key = connection_key(&(host.id.as_u64(), ssh.args(), &files, self.has_trusted_names_setting), config);
 
-        // The outer error is a failure of the pool's directory. The inner one says why this job cannot use the pool.
+        // `Err` is an I/O error, which gets a warning. `Ok(Err(..))` is an ordinary reason not to use the pool.
         let take_connection = || {
             let pool = Pool::open()?;
             let take_idle_connection =

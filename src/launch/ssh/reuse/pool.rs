@@ -27,7 +27,8 @@ const CONNECTION_LIFETIME: Duration = Duration::from_secs(10 * 60);
 /// By default sshd starts to drop connections when ten have not logged in yet (`MaxStartups`).
 const LOGINS_IN_PROGRESS_MAX: usize = 8;
 
-/// If none of the logins in progress ends for this long, they are not waited for. Each may be waiting for this process.
+/// A job stops waiting for other logins if none ends for this long, because they may in turn be waiting for this
+/// process.
 const STALLED_LOGINS_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The first and the longest pause while waiting for other logins.
@@ -58,7 +59,6 @@ impl Pool {
         fs::remove_file(path).map(|()| file)
     }
 
-    /// Takes an idle connection that has `key`, if there is one.
     pub fn take_idle_connection(&self, key: &str) -> io::Result<Option<(ConnectionSlot, ControlClient)>> {
         for name in self.socket_names()?.filter(|name| name.starts_with(key)) {
             let Some(slot) = self.try_lock(&name)? else { continue };
@@ -72,8 +72,8 @@ impl Pool {
         Ok(None)
     }
 
-    /// Takes a slot for a new connection, and returns it without a client. While too many logins are in progress, it
-    /// waits and polls `take_idle_connection`. If that finds a connection first, its slot and client are returned.
+    /// Takes a slot for a new connection. While eight logins are in progress, it waits. If a connection becomes idle
+    /// meanwhile, it returns that slot instead, with its client.
     pub fn take_empty_slot(
         &self,
         key: &str,
@@ -86,8 +86,7 @@ impl Pool {
         let mut changed_at = Instant::now();
         loop {
             let mut pending_logins = Vec::new();
-            // Take the first slot that has neither a socket nor a lock. After passing too many logins in progress, stop
-            // and wait instead, unless they have stalled.
+            // Take the first slot that has neither a socket nor a lock, and count the logins in progress before it.
             for index in 0.. {
                 let name = format!("{key}.{index}");
                 if self.0.join(&name).exists() {
