@@ -89,8 +89,8 @@ pub struct ClaimDetails {
 pub const INTERACTIVE_HEAD_START_MICROS: u64 = 10 * 365 * 24 * 3_600 * 1_000_000;
 
 impl ClaimDetails {
-    /// Whether the request is interactive: its submission predates its turn by over half the head start. The margin
-    /// tolerates clock changes.
+    /// Whether the request is interactive, which shows as an apparent wait of ten years. Five are enough here, in case
+    /// the clock has changed.
     #[must_use]
     pub fn is_interactive(&self) -> bool {
         let wait_micros = self.turn_unix_seconds.saturating_mul(1_000_000).saturating_sub(self.submitted_unix_micros);

@@ -1,4 +1,6 @@
-//! History queries and their results.
+//! What a command can ask a daemon about the hosts' past, and the replies.
+//!
+//! Some field names are terse, but are part of the released API.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,8 +12,8 @@ use super::serde_adapters;
 pub enum HistoryQuery {
     /// The last day of one host.
     Host(HostName),
-    /// All hosts as they were this many seconds ago. A query for the present also lists the hosts that went down in the
-    /// last four days.
+    /// All hosts as they were this many seconds ago. `Then(0)` also lists the hosts that went down in the last four
+    /// days.
     Then(u32),
     /// The last day's events of all hosts.
     Events,
@@ -85,7 +87,7 @@ pub struct HistoryReply {
     pub hosts: Vec<HostHistory>,
     /// The matching events, oldest first.
     pub events: Vec<LabEvent>,
-    /// The periods that were backfilled from peers.
+    /// The periods that this daemon missed, and has copied from peers.
     #[serde(default)]
     pub heard_from: Vec<BackfilledPeriod>,
 }

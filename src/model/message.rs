@@ -31,7 +31,13 @@ pub enum Urgency {
     Urgent,
 }
 
-/// A request for a SWIM-style indirect probe.
+/// Asks the receiver to probe a host that does not answer the sender, as in SWIM.
+///
+/// Two special forms have other meanings:
+///
+/// - If `suspect` is the sender itself, the sender only wants to be pinged.
+/// - Otherwise, a `silence` of zero reports a broken link. The sender hears both hosts, but `suspect` does not hear the
+///   receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Inquiry {
     /// Returned in the verdict.
@@ -40,12 +46,6 @@ pub struct Inquiry {
     pub suspect: NodeId,
     /// The time since the sender began to ping the suspect. Only contact within that time shows that the suspect is
     /// alive.
-    ///
-    /// Two forms have another purpose:
-    ///
-    /// - If the sender names itself as the suspect, it only wants to be pinged.
-    /// - Otherwise, zero is a notice of a broken link: the sender hears both the receiver and `suspect`, but `suspect`
-    ///   does not hear the receiver.
     pub silence: Age,
 }
 

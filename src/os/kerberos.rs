@@ -82,8 +82,8 @@ impl KerberosTicket {
     /// Writes the ticket to a new file cache.
     pub fn export(&self, path: &Path) -> io::Result<Self> {
         let cache = file_cache(path);
-        // Copy a file cache directly, and any other with `kvno`. Reading the copy decides success; `cause` only
-        // explains a failure.
+        // Copy a file cache directly, and any other with `kvno`. `cause` is the message in case the copy cannot be read
+        // back.
         let cause = if let Some(file) = self.cache.strip_prefix("FILE:").or_else(|| self.cache.strip_prefix("DIR::")) {
             atomic_file::write_unsynced(path, fs::read(file)?)?;
             "the copy is unreadable".to_owned()
@@ -117,8 +117,8 @@ pub fn describe_unusable_ticket() -> Option<&'static str> {
     }
 }
 
-/// Whether this user may have a ticket although `KRB5CCNAME` is unset. Hosts that do not use Kerberos never run
-/// `klist`.
+/// Whether this user may have a ticket although `KRB5CCNAME` is unset. `klist` runs only if the usual cache file
+/// exists, or if the configuration may name another cache.
 fn has_default_cache() -> bool {
     let has_file = Path::new(&format!("/tmp/krb5cc_{}", privileges::current_uid())).exists();
     let may_set_cache = |config: String| config.contains("default_ccache_name") || config.contains("include");
@@ -129,7 +129,8 @@ fn has_default_cache() -> bool {
     }
 
     match list(&[]) {
-        // A cache whose type is unknown to klist may hold a ticket too.
+        // `krbtgt/` is a ticket. `cache type` is in the error for a kind of cache that klist does not know, which may
+        // hold one too.
         Ok(listing) => has_file || listing.contains(" krbtgt/") || listing.contains("cache type"),
         Err(error) => has_file || error.kind() == ErrorKind::TimedOut,
     }

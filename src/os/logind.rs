@@ -58,11 +58,10 @@ impl LogoutPolicy {
     pub fn detect() -> Self {
         let user = processes::user_name(privileges::current_uid());
         let cgroup = read_cgroup("self");
-        // Leave a unit of the user's service manager whenever possible. Leave a system unit only if the user lingers,
-        // because that manager may otherwise stop first.
+        // A unit is stopped with all its processes, so a scope is safer. The exception is a system unit if the user
+        // does not linger, because the scope might then end first.
         let should_leave_unit = is_under_user_manager(&cgroup) || is_in_system_unit(&cgroup) && is_lingering();
         if should_leave_unit && SCOPE_OPTIONS.is_some() {
-            // Staying is unsafe even if the user lingers, because a unit is stopped with all its processes.
             Self::SurvivesInUserScope
         } else if !is_in_login_session(&cgroup) || !is_killed_at_logout(&user, get_logind_property) {
             Self::Survives
@@ -146,16 +145,16 @@ fn add_scope_args<'a>(systemd_run: &'a mut Command, options: &[&str]) -> &'a mut
     systemd_run.args(["--user", "--scope", "--quiet", "--collect"]).args(options).arg("--")
 }
 
-/// Advice for the user, if logging out of a desktop would end `other_pid` or what this process starts. Each kind of
-/// advice is returned only once per login, which a marker file in the runtime directory records.
+/// Advice for the user, if logging out of a desktop would end `other_pid` or what this process starts. A marker file
+/// limits each piece of advice to once per login.
 #[must_use]
 pub fn desktop_logout_warning(other_pid: Option<i32>) -> Option<&'static str> {
     let is_first = |name| {
         !fs::File::create_new(runtime_dir().join(name)).is_err_and(|error| error.kind() == ErrorKind::AlreadyExists)
     };
 
-    // Without lingering, everything under the user's service manager ends at the last logout. With it, the remaining
-    // risk is that this process cannot start programs outside its desktop's unit.
+    // Without lingering, the last logout ends everything that a desktop has started. With lingering, a program survives
+    // if it can get a scope.
     let is_on_desktop = is_under_user_manager(&read_cgroup("self"));
     if !is_on_desktop && !other_pid.is_some_and(|pid| is_under_user_manager(&read_cgroup(&pid.to_string()))) {
         None

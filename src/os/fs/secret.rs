@@ -101,8 +101,8 @@ pub fn read(
         SecretError::Unreadable { path: path.into(), error, fix }
     };
 
-    // Check the file's type before opening it, because opening a device can have side effects. Only root could swap in
-    // a device after this check.
+    // Check the type before opening, because opening a device can have side effects. The race with the open is
+    // harmless, since only root can create devices.
     if nfs::confirm_missing(path, fs::symlink_metadata).is_ok_and(|entry| !entry.is_file() && !entry.is_symlink()) {
         return Err(SecretError::NotAFile(path.into()));
     }

@@ -127,8 +127,10 @@ pub(crate) fn find_local_address(matches: impl Fn(IpAddr) -> bool) -> Option<Loc
     local_addresses().into_iter().find(is_match).or_else(|| netlink_addresses().into_iter().find(is_match))
 }
 
-/// The IPv4 addresses of the interfaces that are up, except loopback. Unlike [`local_addresses`], these include a /32 whose
-/// routes are in another table, as with Tailscale. They must not become secondary addresses, or logins would use the tunnel.
+/// The IPv4 addresses of the interfaces that are up, except loopback.
+///
+/// This finds addresses that [`local_addresses`] misses, such as Tailscale's. They must not be advertised as secondary
+/// addresses, or logins would use the tunnel.
 fn netlink_addresses() -> Vec<LocalAddress> {
     let links = links::list_links();
     let mut addresses = Vec::new();
@@ -343,8 +345,8 @@ fn default_address(
 
     let mut candidates: Vec<IpAddr> = on_default_route.filter(|address| external.contains(address)).collect();
     candidates.extend(external);
-    // The last resort is an address on a host-internal bridge, but only if this host advertises that one or none yet. A
-    // host that had a better address waits for it, since a lost lease usually returns.
+    // The last resort is a host-internal bridge, such as Docker's. A host that already advertises another address does
+    // not switch to it, because a lost DHCP lease usually returns.
     let usable_addresses = usable.map(|local| local.address);
     candidates.extend(
         usable_addresses.filter(|address| requirements.current_address.is_none_or(|current| current == *address)),

@@ -27,17 +27,16 @@ use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg}
 use crate::os::entropy;
 use crate::os::process::privileges;
 
-/// How long the helper waits for a connection: half of sshd's default `LoginGraceTime`. A taker that comes later
-/// connects to sshd by itself.
+/// How long the helper waits for the opener, and then for the taker: half of sshd's default `LoginGraceTime`. A later
+/// taker connects to sshd by itself.
 const SOCKET_PASSING_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The prefix of each helper's socket name.
 const SOCKET_NAME_PREFIX: &str = "peermon-connection-";
 
 /// The connection to a helper that is about to start.
 #[derive(Debug)]
 pub struct SocketPassingHelper {
-    /// The socket name to give to the receiver.
+    /// The socket name to give to the taker.
     pub name: String,
     stream: UnixStream,
 }

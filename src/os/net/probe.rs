@@ -1,6 +1,8 @@
-//! Finds the first of several servers that accepts a connection and sends an ssh banner, in the manner of RFC 8305
-//! (Happy Eyeballs). The connection is kept for the login, because sshd penalises the source of a connection that ends
-//! without one (PerSourcePenalties, since OpenSSH 9.8).
+//! Finds the best host whose sshd answers, so that a dead host does not hold up a login.
+//!
+//! Hosts are tried in order, with overlapping attempts (as in RFC 8305). The first to send its *banner*, sshd's
+//! greeting, wins. Its connection is kept for the login, because sshd penalises clients that connect without logging in
+//! (PerSourcePenalties, since OpenSSH 9.8).
 
 use std::collections::VecDeque;
 use std::io::{self, Read};
@@ -105,10 +107,12 @@ pub struct ProbeSummary {
     pub connection: Option<TcpStream>,
 }
 
-/// Probes `count` hosts, best first, calling `target` once for each when its turn comes. A host is tried once the
-/// previous one has refused, closed the connection, not responded for 100 ms or sent no banner for 750 ms. The last
-/// hosts get 4.5 s to respond. If some hosts only close the connection and no other can be chosen, they are retried for
-/// twenty seconds, and `on_retry` is called once.
+/// Probes `count` hosts, best first, calling `target` once for each when its turn comes.
+///
+/// If host 0 does not respond within 100 ms, host 1 is tried too. If host 0 connects, it first gets 750 ms to send its
+/// banner. A connected but silent host is chosen only if no host sends a banner.
+///
+/// `on_retry` is called once if hosts keep closing the connection.
 pub fn find_first_responsive(
     count: usize,
     mut target: impl FnMut(usize) -> ProbeTarget,
@@ -152,7 +156,6 @@ fn with_jitter(pause: Duration) -> Duration {
     pause / 2 + pause * (entropy::random_u64() % 1_000) as u32 / 1_000
 }
 
-/// The state of all attempts.
 struct ParallelProbes {
     results: Vec<ProbeResult>,
     /// The target of each host that has had its turn.
@@ -187,7 +190,6 @@ impl ParallelProbes {
         }
     }
 
-    /// Whether no host has been chosen yet.
     fn is_choice_pending(&self) -> bool {
         !self.results.contains(&ProbeResult::Chosen)
     }
@@ -203,8 +205,6 @@ impl ParallelProbes {
                 queue.addresses.clear();
             }
 
-            // Start the next attempt if one is due. If nothing is left to start or to wait for, choose the host that
-            // needs no probe, if any. Otherwise wait for the attempts in progress.
             if !queue.is_empty() && self.next_attempt_at().is_none_or(|due| due <= Instant::now()) {
                 self.start_next_attempt(&mut queue);
             } else if self.attempts.is_empty() {
@@ -337,13 +337,11 @@ struct ProbeConnection {
     /// When the wait for the connection, or then for the banner, began.
     started: Instant,
     is_connected: bool,
-    /// Whether part of a banner has arrived.
     has_partial_banner: bool,
     /// The text received instead of a banner.
     pre_banner_bytes: Vec<u8>,
 }
 
-/// The progress of a connection.
 enum ConnectionProgress {
     Pending,
     Connected,

@@ -168,8 +168,10 @@ fn parse_local_ipv4_addresses(trie: &str) -> Vec<Ipv4Addr> {
     local_addresses
 }
 
-/// Maps each address to the interface that uses it as its source, or else to the first whose subnet contains it. If two
-/// interfaces share a subnet, a secondary address may be attributed to the wrong one.
+/// Finds each address's interface through its best route. A route that uses the address as its source beats one whose
+/// subnet merely contains it. Among equals, the smallest subnet wins.
+///
+/// If two interfaces share a subnet, a secondary address may get the wrong one.
 fn assign_interfaces(
     local_addresses: Vec<Ipv4Addr>,
     routes: &[Route],
