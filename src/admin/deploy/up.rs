@@ -44,7 +44,6 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum number of seed hosts. One must be up, and each is contacted once a second at startup.
 const SEEDS_MAX: usize = 32;
 
-/// The default remote data directory.
 const DEFAULT_DATA_DIR: &str = "$HOME/.local/share/peermon/net";
 
 /// Changes to how the network is shared. `None` keeps the saved value.
@@ -80,7 +79,6 @@ pub(crate) fn no_hosts_error(message: &str) -> Failure {
     Failure::new(Exit::Usage, message, "run peermon net up node1 node2, or use -f FILE with one host per line")
 }
 
-/// A host that has been inspected.
 struct InspectedHost {
     host: SshHost,
     profile: HostProfile,
@@ -110,7 +108,7 @@ struct DeploymentPlan<'a> {
     request: RemoteRequest,
 }
 
-/// Deploys to `new_hosts` and to the saved hosts.
+/// Runs the four steps for `new_hosts` and the saved hosts, and then reports the failures.
 fn bring_up_network(
     data_dir: &DataDir,
     new_hosts: &[SshHost],

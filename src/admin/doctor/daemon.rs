@@ -35,11 +35,10 @@ const SYSTEMD_COMMAND_TIMEOUT: Duration = Duration::from_millis(500);
 /// Installed on hosts without systemd.
 const INIT_SCRIPT: &str = "/etc/init.d/peermon";
 
-/// Bytes read from the end of a log.
 const LOG_TAIL_BYTES: u64 = 64 << 10;
 
-/// Diagnoses the selected daemon. If there is none at its port, the fix also points to a deployed or system daemon that
-/// the user may have meant.
+/// Diagnoses the selected daemon. If none answers at the selected port, the user may have meant the deployed daemon or
+/// the system's. The fix then points to those too.
 pub(crate) fn check_daemon(input: &DoctorInput) -> Finding {
     let mut finding = diagnose_daemon(input);
     if let (Err(ClientError::NoDaemon(_)), DaemonSelector::OfPort(port)) =
@@ -48,7 +47,7 @@ pub(crate) fn check_daemon(input: &DoctorInput) -> Finding {
             deployment::client_port(&input.environment).filter(|deployed_port| deployed_port != port)
     {
         let selection_hint = deployment::port_selection_hint(deployed_port);
-        // If the user seems to mean the deployed daemon, the hint to select its port replaces the fix.
+        // Append the hint to the fix. If the user seems to mean the deployed daemon, give only the hint.
         finding.fix = Some(match finding.fix {
             Some(fix) if input.deployment.is_none() => format!("{fix} (or, {selection_hint})"),
             Some(_) | None => selection_hint,
@@ -289,7 +288,6 @@ fn port_conflict_finding(symptom: &str, socket: &UdpSocket) -> Finding {
     }
 }
 
-/// The state of the daemon's systemd unit.
 #[derive(Debug, PartialEq, Eq)]
 enum SystemdUnitState {
     /// There is no systemd, or no such unit.

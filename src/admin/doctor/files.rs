@@ -27,7 +27,7 @@ use crate::os::fs::secret::{self, SecretError};
 use crate::os::process::privileges;
 use crate::os::shell;
 
-/// Paths that resolve differently in each process.
+/// These paths name one file in doctor and another in the daemon, so doctor skips them.
 const PER_PROCESS_PATHS: [&str; 4] = ["/dev/fd", "/dev/stdin", "/proc/self", "/proc/thread-self"];
 
 /// This link exists if the systemd timer is enabled.
@@ -49,7 +49,6 @@ pub(crate) struct ConfigFiles {
     pub blocked_read_description: Option<String>,
 }
 
-/// The state of the key file.
 #[derive(Debug)]
 pub(crate) enum KeyStatus {
     /// It holds this many keys.
@@ -169,8 +168,7 @@ fn read_if_regular_file<T: Default>(
     let is_per_process_path = PER_PROCESS_PATHS.iter().any(|dir| path.starts_with(dir));
     let result = if is_per_process_path { None } else { Some(read(allowed_file_types)) };
 
-    // Skip the file if it is not a regular one, or if its path, such as `/dev/stdin`, names another file in the daemon.
-    // Otherwise return the contents or the error.
+    // Return the contents, or any error except "not a regular file". Otherwise skip the file.
     match result {
         Some(result)
             if !result.as_ref().err().and_then(underlying_io_error).is_some_and(NotRegularFile::is_cause_of) =>
@@ -184,7 +182,6 @@ fn read_if_regular_file<T: Default>(
     }
 }
 
-/// The underlying I/O error, if any.
 fn underlying_io_error(error: &ConfigFileError) -> Option<&io::Error> {
     match error {
         ConfigFileError::KeyFileAccess(SecretError::Unreadable { error, .. })
@@ -321,8 +318,11 @@ pub(crate) fn check_files(input: &DoctorInput, config_files: &ConfigFiles) -> Fi
     DoctorCheck::Files.ok(summarize_config_files(input, config_files))
 }
 
-/// Whether a line's text is safe to print. A compromised daemon could name any file to make root disclose it, so root
-/// quotes only files named by its own daemon or settings.
+/// Whether doctor may quote a line of `path`.
+///
+/// Only root is restricted, because a compromised daemon could name any file to make root disclose it. Root may quote
+/// any file if the daemon is root's own. Otherwise the path must follow from the settings, and root must own its
+/// directory.
 fn may_show_file_contents(path: &Path, input: &DoctorInput) -> bool {
     let configured_paths = [input.configured_files.seed_file.path(), input.configured_files.valid_ips.path()];
     let is_root_owned = |dir: &Path| fs::symlink_metadata(dir).is_ok_and(|dir| dir.is_dir() && dir.uid() == 0);

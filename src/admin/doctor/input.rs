@@ -1,8 +1,9 @@
-//! Collects the input of the checks of `peermon doctor`: the daemon's status and the locations of its files.
+//! Works out which daemon `peermon doctor` should check, and collects that daemon's status and file paths. If no daemon
+//! answers, the selected port and the installed files decide which one the user means.
 //!
-//! Doctor asks the daemon for a *checkup*, which lists the files in use and starts a *probe* of its peers and seed
-//! hosts. A daemon's *scope* is either the system or one user (*private*), and a private daemon is *deployed* if
-//! `peermon net up` manages it.
+//! A daemon's *scope* is the system or one user. A user's daemon is *private*, and is also *deployed* if `peermon net
+//! up` manages it. A *checkup* is a daemon's reply that lists its files. Requesting one starts a *probe* of its peers
+//! and seed hosts.
 
 use std::ffi::OsStr;
 use std::io;
@@ -35,7 +36,6 @@ use crate::os::{services, shell};
 /// Longest wait for the daemon's connectivity probe, with a margin for slow hosts.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(2_000);
 
-/// Polling interval while the probe runs.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The fix for a daemon that does not belong to root, peermon or this user.
@@ -45,7 +45,6 @@ const ASK_OWNER_TO_RESTART_HINT: &str = "ask the daemon's owner to restart it";
 #[derive(Debug)]
 pub(crate) struct DoctorInput {
     pub environment: Environment,
-    /// The daemon that the user selected.
     pub selected_daemon: DaemonSelector,
     /// The owner of the network that the user's settings select, if it is a shared one.
     pub joined_network_owner: Option<String>,
@@ -132,7 +131,6 @@ impl RunningDaemon {
     }
 }
 
-/// The paths of the configuration files.
 #[derive(Clone, Debug)]
 pub(crate) struct FilePaths {
     pub settings: PathBuf,
@@ -287,7 +285,6 @@ impl DoctorInput {
         }
     }
 
-    /// The client port.
     pub fn client_port(&self) -> Port {
         match (&self.selected_daemon, &self.settings) {
             (DaemonSelector::OfPort(port), _) => *port,
@@ -328,7 +325,6 @@ impl DoctorInput {
         }
     }
 
-    /// The command that reloads the daemon.
     pub fn reload_command(&self) -> String {
         match (self.daemon_scope, &self.running_daemon) {
             (DaemonScope::System, _) if is_system_service_installed() => {
@@ -344,7 +340,6 @@ impl DoctorInput {
         }
     }
 
-    /// The command that restarts the daemon.
     pub fn restart_command(&self) -> String {
         match (self.daemon_scope, &self.running_daemon) {
             (DaemonScope::System, _) if is_system_service_installed() => {
@@ -368,7 +363,6 @@ pub(crate) fn has_systemd() -> bool {
     Path::new("/run/systemd/system").exists()
 }
 
-/// Whether peermon is installed as a system service.
 fn is_system_service_installed() -> bool {
     const SERVICE_FILE_PATHS: [&str; 4] = [
         "/usr/lib/systemd/system/peermon.service",
@@ -416,18 +410,18 @@ fn daemon_scope_of(endpoint: &DaemonEndpoint) -> DaemonScope {
     }
 }
 
-/// Whether to treat `selected_daemon`, which does not answer, as the deployed daemon. The first matching rule decides:
+/// Guesses whether the user means the deployed daemon, when none answers at the selected port. The first matching rule
+/// decides:
 ///
-/// 1. Yes, if its port is the deployment's.
-/// 2. No, if the user has a key for another private daemon.
-/// 3. Yes, if its port is not the default and the deployment records none.
-/// 4. Yes, unless the system has a configuration directory.
+/// 1. Yes, if the port is the deployment's.
+/// 2. No, if the user has a key for another private daemon, and so may mean that one.
+/// 3. Yes, if the port is not the default and the deployment records no port, as after `net down`.
+/// 4. No, if the system has a configuration directory, which suggests a system daemon. Otherwise yes.
 fn targets_deployed_daemon(selected_daemon: &DaemonSelector, environment: &Environment) -> bool {
     let DaemonSelector::OfPort(port) = selected_daemon else { return false };
     match deployment::client_port(environment) {
         Some(deployed_port) if deployed_port == *port => true,
         _ if has_user_scope_key(environment) => false,
-        // `net down` removes the record of the port.
         None if *port != Port::CLIENT => true,
         Some(_) | None => !environment.system_config_folder().exists(),
     }

@@ -125,6 +125,8 @@ fn evaluate_dropped_datagrams(
     DoctorCheck::Drops.ok(format!("{dropped_text} of {received} datagrams dropped by the kernel{system_wide_text}"))
 }
 
+/// Samples the metrics from the directory that the daemon reads, normally `/proc`. A daemon could name a harmful
+/// directory, so any other is skipped if the daemon is untrusted or the directory is found to be unsafe.
 pub(crate) fn check_metrics(input: &DoctorInput) -> Finding {
     let running_daemon = input.running_daemon.as_ref().ok();
     let checkup = running_daemon.and_then(|running_daemon| running_daemon.checkup.as_ref());
@@ -138,7 +140,7 @@ pub(crate) fn check_metrics(input: &DoctorInput) -> Finding {
         return skip("is not checked because the daemon is untrusted");
     }
 
-    // Hold the directory open so that it cannot be swapped for one that contains FIFOs or devices.
+    // Check and read a custom directory through one handle, so that it cannot be swapped for one with FIFOs or devices.
     let open_proc_dir =
         || OpenOptions::new().read(true).custom_flags(libc::O_PATH | libc::O_DIRECTORY).open(&proc_dir).ok();
     let proc_dir_handle = if is_custom_proc_dir { open_proc_dir() } else { None };
@@ -155,7 +157,6 @@ pub(crate) fn check_metrics(input: &DoctorInput) -> Finding {
     let blocked_reads =
         running_daemon.and_then(|running_daemon| running_daemon.describe_blocked_reads_under(&proc_dir));
     let proc_dir_for_thread = proc_dir.clone();
-    // Read a custom directory through its descriptor, so that it is the one that was checked above.
     let take_sample = move || match &proc_dir_handle {
         Some(proc_dir_handle) => {
             sensors::sample(Path::new(&format!("/proc/self/fd/{}", proc_dir_handle.as_raw_fd())), systemd_slice)
@@ -209,7 +210,6 @@ fn local_host_view(running_daemon: &RunningDaemon) -> Option<&HostView> {
     running_daemon.table.hosts.iter().find(|host| host.id == running_daemon.table.own)
 }
 
-/// Compares this process's `sample` with the metrics that the daemon advertises.
 fn evaluate_metrics(
     sample: &HostFacts,
     advertised: Option<(&HostView, ConfiguredProperties)>,

@@ -124,8 +124,8 @@ fn evaluate_reachability(
     }
 }
 
-/// Whether all seeds are on loopback while the daemon advertises another address. It then rejects a seed that
-/// advertises loopback.
+/// Whether this daemon advertises a network address, although all its seeds are on loopback. Such a daemon rejects a
+/// seed that advertises a loopback address.
 fn has_left_seeds_on_loopback(checkup: &Checkup, status: &DaemonStatus) -> bool {
     let is_loopback = |seed: &SeedFinding| {
         seed.machine.starts_with("localhost:")
@@ -186,9 +186,7 @@ fn are_silent_seeds_down(checkup: &Checkup, known_hosts: &HostTable) -> bool {
 struct SeedFixContext<'a> {
     /// The seed list.
     file: &'a Path,
-    /// The command that reloads the daemon.
     reload_daemon_command: &'a str,
-    /// The command that starts the service.
     start_command: &'a str,
     /// A private network, whose daemons are not system services.
     is_private_network: bool,
@@ -210,6 +208,8 @@ fn mkdir_command_prefix(file: &Path, sudo: &str) -> String {
     missing_dir.map_or_else(String::new, |dir| format!("{sudo}mkdir -p {} && ", shell::quote_path(dir)))
 }
 
+/// Passes if all probed seeds answer, warns if only some do, and fails if none does. The special cases come first:
+/// there is no seed to probe, or something else explains the seeds' silence.
 fn evaluate_seeds(
     checkup: &Checkup,
     status: &DaemonStatus,
@@ -393,7 +393,6 @@ fn suggest_seed_fix(seed: &SeedFinding, context: &SeedFixContext<'_>) -> String 
     }
 }
 
-/// Strips the port and any IPv6 brackets.
 fn host_part_of_address(seed_address: &str) -> &str {
     let host = seed_address.rsplit_once(':').map_or(seed_address, |(host, _)| host);
     host.trim_start_matches('[').trim_end_matches(']')
