@@ -1,4 +1,5 @@
-//! Recognises the daemons of `peermon demo`, and keeps commands that use them away from real hosts and records.
+//! `peermon demo` simulates hosts on this machine. Commands call this module to recognise a demo's daemon by its
+//! socket, and then keep away from the user's real hosts and job records.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -44,7 +45,6 @@ pub(crate) const HIDDEN_GPU_VARS: [(&str, &str); 4] = [
 /// The hint if no daemon answers and [`is_unusable`] holds.
 pub(crate) const ENDED_HINT: &str = "the demo has ended, or another user started it; to use your real hosts and jobs, unset PEERMON_SOCKET or omit --socket";
 
-/// A command says only once that it uses a demo.
 static NOTICE_ONCE: Once = Once::new();
 
 /// Omits the notice about the demo, as when the parent process has printed it.
@@ -52,7 +52,6 @@ pub(crate) fn suppress_notice() {
     NOTICE_ONCE.call_once(|| {});
 }
 
-/// Whether `daemon` belongs to a demo.
 pub(crate) fn is_demo(daemon: &DaemonSelector) -> bool {
     directory(daemon).is_some()
 }
@@ -96,8 +95,8 @@ pub(crate) fn reject_unusable_demo(daemon: &DaemonSelector) -> Result<(), Failur
 /// Whether `daemon` belongs to a demo that has ended or is another user's.
 pub(crate) fn is_unusable(daemon: &DaemonSelector) -> bool {
     let DaemonSelector::At(DaemonLocation::Socket(socket)) = daemon else { return false };
-    // A demo's sockets are in the subdirectory `peermon` of its directory. Once the demo has removed its files, only
-    // its directory's name in the path identifies it.
+    // A demo's socket has a path such as `/tmp/peermon-demo-X/peermon/1.sock`. Once the demo has removed its files,
+    // only the name `peermon-demo-X` identifies it.
     let directory_name = socket.ancestors().nth(2).and_then(Path::file_name).unwrap_or_default();
     let has_ended = directory_name.to_string_lossy().starts_with(DIRECTORY_PREFIX) && !socket.exists();
     (has_ended || is_demo(daemon)) && own_directory(daemon).is_none()
@@ -105,7 +104,7 @@ pub(crate) fn is_unusable(daemon: &DaemonSelector) -> bool {
 
 /// Makes this process end with the demo, if `daemon` belongs to one. It would otherwise wait for the daemon to restart.
 pub(crate) fn register_caller(daemon: &DaemonSelector) {
-    // The demo ends the processes that have this file open.
+    // When the demo stops, it ends every process that has the marker file open. The static keeps the file open.
     static MARKER: OnceLock<File> = OnceLock::new();
     if let Some(directory) = own_directory(daemon)
         && let Ok(file) = File::open(directory.join(MARKER_FILE))

@@ -1,7 +1,8 @@
-//! Lists *expired* hosts: down hosts that gossip has forgotten, but that the history keeps for four days.
+//! Keeps a host in listings when it has been down for long. Gossip forgets such a host, which is then *expired*. The
+//! history keeps it for four days, so its row is rebuilt from there.
 //!
-//! A command that lists hosts gets them with [`HostQuery::fetch_known_hosts`]. One that chooses hosts ranks the daemon's
-//! table unchanged, and calls [`HostQuery::known_hosts`] only before it complains about a name or a request.
+//! Commands that list hosts always add these rows. Commands that choose hosts add them only before they complain about
+//! a name or a request.
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -22,7 +23,6 @@ pub(crate) fn with_expired_hosts(
     table
 }
 
-/// Appends the expired hosts to `table`.
 pub(crate) fn append_expired_hosts(query: &HostQuery, table: &mut HostTable) {
     merge_expired_hosts(table, &fetch_expired_hosts(&query.settings, &query.daemon));
 }
@@ -47,8 +47,10 @@ pub(crate) fn fetch_expired_hosts(settings: &LoadedSettings, daemon: &DaemonSele
     settings.request(daemon, request_expired_hosts).map(|answer| answer.reply).unwrap_or_default()
 }
 
-/// A row for each host that the history records as down. A host that was sampled within the last day is dated by its
-/// last event, and keeps its last readings if the daemon has them. An older one has only a name, a state and an age.
+/// A row for each host that the history records as down.
+///
+/// A host that was sampled within the last day keeps its last readings, if the daemon has them. Without them, its age
+/// is that of its last event. A host whose last sample is older has only a name, a state and that sample's age.
 pub(crate) fn request_expired_hosts(client: &mut Client) -> Result<Vec<HostView>, ClientError> {
     // `Then(0)` asks for the present state, which includes the hosts that went down in the last four days.
     let mut history = client.history(&HistoryQuery::Then(0))?;

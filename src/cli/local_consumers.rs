@@ -40,9 +40,10 @@ pub(crate) struct LocalConsumers {
 impl LocalConsumers {
     /// Replaces the published consumers of the daemon's own `host`, if that is this machine.
     ///
-    /// If `/proc` hides other users' processes from this user but not from the daemon, `host` keeps the daemon's list.
-    /// Only then does this return `Some`: the user's own consumers, if any. An error is a warning for the user, and
-    /// leaves `host` unchanged.
+    /// `/proc` may hide other users' processes from this user but not from the daemon. `host` then keeps the daemon's
+    /// fuller list, and the user's own consumers are returned separately, if there are any.
+    ///
+    /// An error is a warning for the user, and leaves `host` unchanged.
     pub fn replace_published(&mut self, host: &mut HostView, client: &mut Client) -> Result<Option<Consumers>, String> {
         if !has_this_uptime(host) || matches!(client.is_on_this_machine(), Ok(false)) {
             return Ok(None);

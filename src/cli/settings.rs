@@ -275,6 +275,7 @@ pub(crate) fn gossip_port_hint(port: Port) -> Option<String> {
     })
 }
 
+/// Guesses which daemon the user meant, and says how to select or start it.
 fn no_daemon_hint(daemon: &DaemonSelector) -> String {
     if let DaemonSelector::OfPort(port) = *daemon
         && port != Port::CLIENT
@@ -284,18 +285,19 @@ fn no_daemon_hint(daemon: &DaemonSelector) -> String {
     }
 
     let environment = Environment::of_process();
-    // `deployed_port` is the client port of the user's `peermon net up` network. If the command used another port,
-    // suggest that network, unless a demo is running. If it used the default port, also mention any installed daemon.
+    // `deployed_port` is the client port of the user's `peermon net up` network.
     match (daemon, deployment::client_port(&environment)) {
         (DaemonSelector::OfPort(port), Some(deployed_port)) if *port == deployed_port => {
             DEPLOYED_DAEMON_HINT.to_owned()
         }
+        // The command used another port, so suggest that network, unless a demo is running.
         (DaemonSelector::OfPort(port), Some(deployed_port)) if demo::find_running_demo_socket().is_none() => {
             let selection_hint = match Client::connect(&DaemonSelector::OfPort(deployed_port), &environment) {
                 Ok(_) => deployment::port_selection_hint(deployed_port),
                 Err(_) => DEPLOYED_DAEMON_HINT.to_owned(),
             };
 
+            // The default port may also have been meant for an installed daemon.
             let has_user_config =
                 DaemonPaths::for_scope(DaemonScope::User, &environment).is_some_and(|paths| paths.seeds.exists());
             if *port == Port::CLIENT

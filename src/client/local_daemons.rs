@@ -9,15 +9,16 @@ use crate::config::Environment;
 use crate::config::paths::RuntimeDirs;
 use crate::os::process::privileges;
 
-/// Connects to each trusted daemon that has a socket in the usual directories or beside `caller_socket`, which is the
-/// socket that a job's submitting host used.
+/// Connects to each trusted daemon that has a socket in the usual directories.
+///
+/// On a job's host, `caller_socket` is the socket path that the submitting host used. Its directory is searched too,
+/// because the hosts of one network usually use the same path.
 pub(crate) fn connect_all(caller_socket: Option<&str>, environment: &Environment) -> impl Iterator<Item = Client> {
     candidate_sockets(caller_socket, environment)
         .flat_map(|path| Client::connect(&DaemonSelector::At(DaemonLocation::Socket(path)), environment))
         .filter(Client::is_trusted)
 }
 
-/// The client sockets in this user's runtime directories and in the directory of the caller's socket.
 fn candidate_sockets(caller_socket: Option<&str>, environment: &Environment) -> impl Iterator<Item = PathBuf> {
     let uid = privileges::current_uid();
     let RuntimeDirs { session_daemon_dir: session, detached_daemon_dirs: detached, system } =

@@ -35,9 +35,7 @@ use option_checks::{check_filter_names, unknown_pool_error};
 /// A validated request: the daemon to query and the criteria for choosing hosts.
 #[derive(Clone, Debug)]
 pub(crate) struct HostQuery {
-    /// The environment and the settings files.
     pub settings: LoadedSettings,
-    /// The daemon to query.
     pub daemon: DaemonSelector,
     /// `--min`
     pub min: Option<Count>,
@@ -59,7 +57,6 @@ pub(crate) struct HostTableReply {
     pub client: Client,
     /// All its hosts.
     pub table: HostTable,
-    /// Warnings for the user.
     pub warnings: Vec<String>,
 }
 
@@ -74,9 +71,10 @@ impl HostQuery {
         Self::from_args(&ChooseArgs::default(), client, console)
     }
 
-    /// A request for a login. A host can be tied for best despite *stray load*: up to half a task per CPU more than the
-    /// best host has. Each such task counts as one user instead, because it may end before the new user starts to
-    /// compute. The `balanced` policy orders tied hosts mainly by their users per CPU.
+    /// A request for a login. The `balanced` policy orders the hosts that tie for best mainly by their users per CPU.
+    ///
+    /// A login does not compute at once, so a slightly busier host may join that tie. Its extra tasks (*stray load*, at
+    /// most half a task per CPU) then count as one user each.
     pub fn for_login(flags: &ChooseArgs, client: &ClientArgs, console: &Console) -> Result<Self, Failure> {
         let mut query = Self::from_args(flags, client, console)?;
         query.criteria.counts_stray_load = true;
@@ -128,7 +126,7 @@ impl HostQuery {
         })
     }
 
-    /// Fetches the host table and prints its warnings.
+    /// Like `fetch_and_check_options`, and prints the warnings.
     pub fn fetch_and_print_warnings(&self, console: &Console) -> Result<HostTableReply, Failure> {
         static ISOLATION_WARNING_ONCE: Once = Once::new();
 
@@ -156,7 +154,7 @@ impl HostQuery {
         down_hosts::with_expired_hosts(&self.settings, &self.daemon, table.clone())
     }
 
-    /// Fetches the host table, with warnings about options that have no effect.
+    /// Like `fetch_host_table`, plus warnings about options that have no effect.
     pub fn fetch_and_check_options(&self) -> Result<HostTableReply, Failure> {
         let mut reply = self.fetch_host_table()?;
         reply.warnings.extend(self.unused_option_warnings(&reply.table));
@@ -188,7 +186,6 @@ impl HostQuery {
         self
     }
 
-    /// The ranking policy.
     pub fn policy(&self) -> &Policy {
         &self.criteria.policy
     }
@@ -221,7 +218,6 @@ impl HostQuery {
         self.criteria.filters.iter().all(|filter| filter.evaluate(host) == Some(true))
     }
 
-    /// Ranks the hosts of `table`.
     pub fn rank<'a>(&self, table: &'a HostTable) -> Ranking<'a> {
         let mut ranking = rank(&table.hosts, &self.criteria_for_table(table), self.seed);
         if let Some(reserved_hosts) = &self.reserved_hosts {

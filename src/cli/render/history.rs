@@ -32,8 +32,8 @@ const METRICS: [&str; 6] =
 /// The CSV columns that precede `time`. All other metrics follow it, so that no released column moves.
 const LEADING_CSV_METRICS: [&str; 4] = ["load_percent", "memory_used_percent", "gpus_busy_percent", "users"];
 
-/// The series to display. `load_percent`, the running tasks per core, appears only if it has more values than the load
-/// average, which older versions did not record.
+/// The series to display. Older versions did not record the load average, so `load_percent` (running tasks per core) is
+/// its fallback. The fallback is shown only if it has more values.
 fn displayed_series(span: &HistorySpan) -> Vec<&MetricSeries> {
     let find = |metric: &str| span.figures.iter().find(|series| series.figure == metric);
     let count = |metric: &str| find(metric).map(|series| series.mean.iter().flatten().count());
@@ -53,7 +53,6 @@ pub fn displayed_reason(event: &LabEvent) -> &str {
     if event.what != "drained" && event.reason.starts_with("seat=") { "" } else { &event.reason }
 }
 
-/// The headings and unit suffixes.
 fn heading_and_unit(metric: &str) -> (&'static str, &'static str) {
     match metric {
         "load1_tenths" => ("LOAD", ""),
@@ -75,10 +74,10 @@ fn format_value(metric: &str, value: u64, cores: Option<u64>) -> String {
     }
 }
 
-/// The part of a span within `period`. Steps are counted back from the newest: the result reaches back
-/// `steps_from_start` steps, and omits the newest `dropped_steps`, which are after the end of the period.
+/// The part of a span within `period`.
 ///
-/// For a span of 5 min steps that ends now, and a period from 60 to 10 minutes ago, these are 12 and 2.
+/// For example, a span of 5 min steps ends now, and the period is from 60 to 10 minutes ago. This takes the newest 12
+/// steps (`steps_from_start`), and drops the newest 2 of them (`dropped_steps`).
 #[must_use]
 pub fn trim_to_period(span: &HistorySpan, period: HistoryPeriod) -> HistorySpan {
     let step_seconds = u64::from(span.step_seconds.max(1));
@@ -144,7 +143,6 @@ pub fn sparklines(span: &HistorySpan, cores: Option<u64>, is_ascii: bool) -> Str
     displayed_series(span).into_iter().filter_map(format_series_line).collect()
 }
 
-/// The age of the last sample.
 fn last_sample_age(span: &HistorySpan) -> Option<u64> {
     let steps_since_last_value =
         |series: &MetricSeries| Some(series.mean.len() - 1 - series.mean.iter().rposition(Option::is_some)?);

@@ -13,7 +13,6 @@ use crate::scheduler::placement::Ranking;
 
 const INDENT: &str = "  ";
 
-/// The sections in display order.
 const SECTIONS: [(HostDetailSection, &str); 9] = [
     (HostDetailSection::Drain, "Drain"),
     (HostDetailSection::Cpu, "CPU"),
@@ -106,6 +105,7 @@ pub fn host(host: &HostView, job_list: Option<&JobList>, ranking: &Ranking<'_>, 
     let mut summary = row("State", state_cell(host))
         + &row("Last seen", format!("{} ago", units::format_age(host.age_hundredths)).into())
         + &row("Eligible", describe_eligibility(host, ranking).into());
+    // A down host lacks readings if only the history knows it. After a day, it is also "long gone".
     if host.is_long_gone() {
         let text = format!("kept for only a day; see peermon history {} --since 7d", host.name.short());
         summary += &row("Readings", text.into());
@@ -137,7 +137,6 @@ pub fn host(host: &HostView, job_list: Option<&JobList>, ranking: &Ranking<'_>, 
         ),
         format_section("GPUs", gpus::format_host_table(width.saturating_sub(INDENT.len()), &gpus::rows(host), style)),
     ];
-    // A host that lacks readings is down and known only from the history, which has none of these fields.
     if !host.lacks_readings() {
         sections.extend(SECTIONS.iter().map(|(kind, title)| format_section(title, fields(*kind))));
     }

@@ -1,5 +1,6 @@
-//! Decides how to write a host in a host file so that the launcher reaches it: by name if the name resolves to that
-//! host alone or ssh maps it, otherwise by address. peermon-mpigen(1) has the rules for each launcher.
+//! Decides how to write a host in a host file, so that a *launcher* such as `mpirun` reaches it. The name is preferred.
+//! The address is used if the launcher might reject the name, or reach another machine or none. peermon-mpigen(1) has
+//! the rules for each launcher.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -96,7 +97,6 @@ fn short_name(name: &str) -> &str {
     name.split('.').next().unwrap_or(name)
 }
 
-/// The name without a trailing dot.
 fn name_without_trailing_dot(host: &HostView) -> &str {
     let name = host.name.as_str();
     name.strip_suffix('.').unwrap_or(name)
@@ -157,9 +157,13 @@ fn find_name_syntax_problem(host: &HostView, format: HostfileFormat) -> Option<H
     is_unsupported.then_some(HostNameProblem::Unsupported)
 }
 
-/// Why the name might lead the launcher to another machine, or to none. A name that ssh maps need not resolve. Any
-/// other must resolve to an address of `host`, and to no loopback or other host's address. This machine's name may
-/// resolve to loopback.
+/// Why the name might lead the launcher to another machine, or to none. The first matching rule decides:
+///
+/// 1. A name such as `localhost` is wrong for a host that does not advertise loopback.
+/// 2. This machine's name is right for this machine, and wrong for any other.
+/// 3. A name that ssh maps is right.
+/// 4. Any other name must resolve to `host`, and not also to loopback or another known host. If `host` is this machine,
+///    loopback is right too.
 fn find_name_resolution_problem(
     host: &HostView,
     known_hosts: &[HostView],

@@ -179,8 +179,8 @@ impl JobRow<'_> {
 
     /// The text under each of [`HEADINGS`], which is empty if there is nothing to show.
     ///
-    /// COMMAND normally shows the command of an unnamed job. On terminals, that moves to NAME, and COMMAND shows the
-    /// job's entry in `differences`: the words that tell it from similar jobs, such as `--lr 0.1`.
+    /// `differences` is given only for terminals. COMMAND then shows the words that tell the job from similar ones,
+    /// such as `--lr 0.1`. An unnamed job's command therefore moves from COMMAND to NAME.
     fn cells(self, show_user: bool, differences: Option<&BTreeMap<JobId, String>>) -> [String; HEADINGS.len()] {
         let job = self.summary;
         let mut command =
@@ -266,7 +266,7 @@ pub fn format_for_terminal(rows: &[JobRow<'_>], show_user: bool, may_fold: bool,
         let count = if has_been_rerun { &mut rerun_count } else { counts.entry(state).or_default() };
         *count += 1;
 
-        // `count` is this row's position among the rows of its state. Jobs that were rerun are counted apart.
+        // Besides giving the totals, `count` numbers the rows of each state. Jobs that were rerun are counted apart.
         let is_first_to_wait =
             matches!(state, JobState::Waiting | JobState::Stalled) && *count <= FOLDED_ROWS_PER_STATE;
         let needs_attention = state == JobState::Running || row.is_open_failure() || is_first_to_wait;

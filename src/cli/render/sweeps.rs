@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{escape_to_one_line, excerpt};
 use crate::model::job::JobId;
 
-/// Longer differences are shortened, unless that would make some of them equal.
+/// A longer difference loses its end.
 const DIFFERENCE_CHARS_MAX: usize = 40;
 
-/// The limit if `DIFFERENCE_CHARS_MAX` would make some differences equal. Longer differences lose their middle.
+/// If that makes two differences equal, this limit applies instead, and a longer difference loses its middle.
 const AMBIGUOUS_CHARS_MAX: usize = 60;
 
-/// The limit if some differ only in that middle, as in a grid of several parameters.
+/// If two are still equal, as in a grid of several parameters, this limit applies.
 const GRID_CHARS_MAX: usize = 120;
 
 /// The characters that a shortened text keeps before the first one that differs.
@@ -60,11 +60,11 @@ fn differing_words(commands: &[String]) -> Vec<String> {
     parts
 }
 
-/// Splits the shortest command into leading words, which are compared from the start of each command, and trailing
-/// words, which are compared from the end. Returns for each word whether all commands share it.
+/// Returns, for each word of the shortest command, whether all commands share it.
 ///
-/// The split leaves the most words shared: `a x z` and `a y y z` give `[true, false]` and `[true]`. `gain` is how many
-/// more words are shared if the split follows `index` than if it is at the start.
+/// Commands can differ in length, so leading words are compared from the start and trailing words from the end. The
+/// split between them is placed where most words match. For `a x z` and `a y y z`, the leading `a x` gives `[true,
+/// false]`, and the trailing `z` gives `[true]`.
 fn shared_columns(commands: &[Vec<&str>]) -> (Vec<bool>, Vec<bool>) {
     let Some(shortest) = commands.iter().min_by_key(|words| words.len()) else { return Default::default() };
     let mut leading = Vec::new();
@@ -74,6 +74,7 @@ fn shared_columns(commands: &[Vec<&str>]) -> (Vec<bool>, Vec<bool>) {
     for (index, word) in shortest.iter().enumerate() {
         leading.push(commands.iter().all(|words| words[index] == *word));
         trailing.push(commands.iter().all(|words| words[words.len() - shortest.len() + index] == *word));
+        // `gain` is how many more words match if the split follows this word than if it precedes the first.
         gain += i32::from(leading[index]) - i32::from(trailing[index]);
         best = best.max((gain, index + 1));
     }

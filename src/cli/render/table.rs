@@ -36,7 +36,6 @@ fn default_columns(hosts: &[HostView]) -> Vec<Field> {
     columns
 }
 
-/// Space between columns.
 const COLUMN_GAP: &str = "  ";
 
 /// Formats these columns of `hosts`, in the given order.
@@ -85,7 +84,6 @@ pub fn format_hosts_by_state(hosts: &[HostView], style: ColourStyle) -> String {
     format_rows(&rows, &[Alignment::Left, Alignment::Right, Alignment::Left], style)
 }
 
-/// A column's alignment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Alignment {
     /// For text.
@@ -97,19 +95,14 @@ pub(super) enum Alignment {
 /// The visual style of a cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Emphasis {
-    /// A column heading.
     Heading,
-    /// Normal text.
     Plain,
-    /// A warning.
     Warning,
-    /// An error.
     Error,
     /// Outdated information.
     Dim,
 }
 
-/// A text and its style.
 #[derive(Clone, Debug)]
 pub(super) struct Cell {
     pub text: String,
@@ -170,7 +163,7 @@ pub(super) fn format_rows(rows: &[Vec<Cell>], alignments: &[Alignment], style: C
 
     let mut text = String::new();
     for row in rows {
-        // Defer the padding until something follows it.
+        // Spaces are written only when more text follows them.
         let mut pending_spaces = 0;
         for ((cell, alignment), width) in row.iter().zip(alignments).zip(&widths) {
             let padding = width - cell.width();
