@@ -16,6 +16,7 @@ pub const HASH_CHAIN_LENGTH: u32 = 1_024;
 pub struct HashChain {
     /// The sequence number of the anchor.
     first_sequence: u32,
+    /// `hashes[i]` is the link of report `first_sequence + i`, so `hashes[0]` is the anchor.
     hashes: Vec<HashLink>,
 }
 
@@ -86,8 +87,10 @@ impl DisclosedChainHash {
         u32::try_from(hash_distance).ok().filter(|hash_distance| *hash_distance <= HASH_CHAIN_LENGTH)
     }
 
-    /// Verifies that `link` belongs to `sequence` in the chain of `session`. If so, returns the link that follows
-    /// `self.link`, which keys the MAC of report `self.sequence`.
+    /// Verifies that `link` belongs to `sequence` in the chain of `session`.
+    ///
+    /// For example, if `self` holds link 5, then hashing link 8 three times must give link 5. The result is link 6,
+    /// which keys the MAC of report 5.
     #[must_use]
     pub fn verify(&self, session: SessionId, sequence: u64, link: &HashLink) -> Option<HashLink> {
         self.hash_distance(sequence)?;

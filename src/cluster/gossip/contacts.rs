@@ -1,10 +1,12 @@
-//! Chooses the peers with which a joining host performs a handshake: its own group, and two *contacts* (direct peers)
-//! in each other group. A group is the hosts that share an id prefix (Kelips; Gupta et al., IPTPS 2003).
+//! Limits the handshakes of a host that joins a large cluster. A handshake with every host would cost a key agreement
+//! and an ARP lookup each, and overflow the kernel's 1,024-entry neighbour table.
 //!
-//! A host is *verified* once it answers a handshake or two verified members pass on its records. Two contacts can thus
-//! verify their whole group: one supplies its metadata records and the other its reports. Group members have already
-//! verified each other, even in a cold start. A handshake with every host would cost a key agreement and an ARP lookup
-//! each, and overflow the kernel's 1,024-entry neighbour table.
+//! A *group* is the hosts that share an id prefix (Kelips; Gupta et al., IPTPS 2003). A joining host handshakes with
+//! its whole group, but with only two *contacts* (direct peers) in each other group.
+//!
+//! Two are enough, because a host is *verified* once it answers a handshake or two verified peers pass on its records.
+//! One contact passes on its group's metadata, and the other its group's reports. Both have verified their own group,
+//! even in a cold start.
 
 use crate::model::{NodeId, SeededRng};
 
@@ -43,8 +45,8 @@ pub(crate) fn random_direct_peer_in_group(
 ) -> Option<NodeId> {
     let direct_peers = group_members(cx, id)
         .filter(|(id, host)| is_verified_direct_peer(host) && cx.state_of(*id, host).is_available());
-    // `responsive_ids` lists the live hosts that are neither suspect nor unreachable. A contact that is not yet listed
-    // as live is missing there too, but may be chosen.
+    // A host that is listed as live but not as responsive is suspect or unreachable. A new contact may be in neither
+    // list yet, and can be chosen.
     let is_unreachable = |id| cx.live_set.is_live(id) && cx.live_set.responsive_ids.binary_search(&id).is_err();
     let direct_peers: Vec<NodeId> =
         direct_peers.map(|(id, _)| id).filter(|id| !is_unreachable(*id) && predicate(*id)).collect();

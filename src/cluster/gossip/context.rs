@@ -1,11 +1,11 @@
-//! The interface between the node and its protocol components.
+//! The interface between the gossip node and its *components*, each of which runs one part of the protocol.
 //!
-//! A component owns its state and deadline. It reads an immutable [`GossipContext`] and returns [`Effect`]s, which the node
-//! applies in order. Cascades terminate: secondary effects only send a message, request a sample or invalidate the live
-//! set.
+//! A component changes only its own state. It reads the node through a [`GossipContext`], and returns [`Effect`]s,
+//! which the node applies in order. An effect can cause further ones, but only simple ones such as sending a message,
+//! so the chain always ends.
 //!
-//! T is the report interval. A host's *watchers* are the three peers that monitor its heartbeats. They raise
-//! a *suspicion* if it seems to have crashed, which a live host *refutes* with a newer report.
+//! T is the report interval. A host's *watchers* are the three peers that monitor its heartbeats. They raise a
+//! *suspicion* if it seems to have crashed, which a live host *refutes* with a newer report.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -27,7 +27,6 @@ const SILENCE_THRESHOLD_PERCENT: u32 = 125;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct GossipContext<'a> {
     pub now: Timestamp,
-    /// The local host's id.
     pub local_id: NodeId,
     /// The local host's advertised endpoint.
     pub endpoint: Endpoint,
@@ -48,8 +47,8 @@ impl GossipContext<'_> {
         self.roster.get(id)?.last_heard
     }
 
-    /// Whether `id` was last heard directly more than max(1.25 T, `min_silence`) ago, or never. Without relays, hosts
-    /// send each other a report once per T.
+    /// Whether `id` has sent us nothing for longer than both 1.25 T and `min_silence`, or was never heard. In a small
+    /// cluster, every host sends us a report once per T.
     pub fn is_silent_for(&self, id: NodeId, min_silence: Duration) -> bool {
         let threshold = (self.expiry_thresholds_of(id).interval * SILENCE_THRESHOLD_PERCENT / 100).max(min_silence);
         self.last_heard(id).is_none_or(|last_heard| self.now.since(last_heard) > threshold)
@@ -109,48 +108,41 @@ pub(crate) enum Effect {
     SendResponse(Destination, Vec<Aged<Record>>),
     /// Start a handshake.
     SendHello(SocketAddr),
-    /// Log an event.
     LogEvent(Event),
-    /// Another host may have used up our session's counters.
+    /// Replace our session if it has no key pair. Another host may have sent in it, so that our datagrams look like
+    /// replays.
     SessionMayBeExhausted,
     /// Replace the exhausted session, subject to a rate limit.
     ReplaceSession,
     /// Broadcast a record urgently.
     Broadcast(Record),
-    /// Invalidate the live set because reachability changed.
+    /// Recompute which hosts are live and responsive.
     InvalidateLiveSet,
-    /// Raise a suspicion against a host.
     RaiseSuspicion(NodeId),
     /// A host has answered no ping since the given time.
     PingsUnanswered(NodeId, Timestamp),
     /// A host is known to be alive, though perhaps unreachable.
     MarkAlive(NodeId),
-    /// Check whether a host is reachable.
     CheckReachability(NodeId),
-    /// Discard our last contact with a suspect that responded but never refuted.
+    /// Forget that we heard a suspect which never refuted, so that the suspicion takes effect here.
     ClearLastHeard(NodeId),
-    /// A live host may be unable to hear us.
+    /// Ping a live host that may be unable to hear us.
     CheckOutboundReachability(NodeId),
     /// Sample the local metrics.
     TakeSample,
-    /// Generate a new session.
     GenerateSession,
     /// Store a new local report or metadata.
     StoreLocalRecord(Record),
-    /// Broadcast the local report routinely.
     BroadcastRoutineReport,
     /// Broadcast the local record of this kind urgently.
     BroadcastLocalRecord(RecordKind),
-    /// Broadcast the local report as a refutation.
     BroadcastRefutation,
     /// Send the local report to these peers, and also to our watchers. If we then crashed, a report that the watchers
     /// had missed could refute their correct suspicion.
     SendReport(Vec<NodeId>),
-    /// Broadcast the local host's departure.
     BroadcastDeparture(Departure),
     /// The local id changed from the given one.
     LocalIdChanged(NodeId),
-    /// Restart the initial sync.
     StartInitialSync,
 }
 

@@ -1,9 +1,9 @@
-//! Connectivity checks for `peermon doctor`: whether peers can reach this host, and which seeds respond.
-//!
-//! Each tested peer is sent a *hello*, the handshake request, and is asked to ping this host. Behind a stateful
-//! firewall the *welcome* that answers the hello arrives, because it returns to the hello's source port, but the
-//! unsolicited ping does not. Other replies go to the advertised port and cannot show the difference. The results do
+//! Connectivity checks for `peermon doctor`: whether peers can reach this host, and which seeds respond. The results do
 //! not affect membership.
+//!
+//! Each tested peer is sent a *hello* (a handshake request), and is also asked to ping this host. The *welcome* that
+//! answers the hello returns to the hello's source port, so even a stateful firewall admits it. The ping goes to our
+//! advertised port. If only the welcome arrives, that port is probably blocked.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -17,7 +17,6 @@ use super::context::{Effect, Effects, GossipContext};
 /// Minimum time between checks, so that clients cannot use the daemon to generate traffic.
 pub const CONNECTIVITY_TEST_COOLDOWN: Duration = Duration::from_secs(2);
 
-/// Timeout of a check.
 const CONNECTIVITY_TEST_TIMEOUT: Duration = Duration::from_millis(1_600);
 
 /// Peers to test: one may be about to crash, and two may share a firewall.
@@ -34,7 +33,6 @@ const HELLO_BATCH_INTERVAL: Duration = Duration::from_millis(50);
 const ATTEMPTS_PER_TARGET_MAX: u8 = 2;
 const RETRY_INTERVAL: Duration = Duration::from_millis(700);
 
-/// State of the latest connectivity check.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ConnectivityTester {
     started_at: Option<Timestamp>,
@@ -140,6 +138,7 @@ impl ConnectivityTester {
             // Naming ourselves as the suspect makes the peer ping us.
             let probe_request = Inquiry { token, suspect: cx.local_id, silence: Age::default() };
             out.push(Effect::Send(Destination::Member(peer.id), Message::Inquire(probe_request)));
+            // The reply to any other request would go to our advertised port, like the ping.
             out.push(Effect::SendHello(peer.address));
             peer.attempts += 1;
             peer.deadline = cx.now.after(RETRY_INTERVAL);
@@ -184,7 +183,6 @@ impl ConnectivityTester {
         self.set_seed_result(address, SeedState::Answers);
     }
 
-    /// Handles an ICMP port unreachable error.
     pub fn handle_port_unreachable(&mut self, address: SocketAddr) {
         self.set_seed_result(address, SeedState::Refuses);
     }

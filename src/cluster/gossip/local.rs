@@ -76,6 +76,7 @@ pub(crate) struct LocalHost {
     metadata_version: Version,
     /// Contents of the latest report and metadata.
     last_sample: Option<LocalSample>,
+    /// The highest reason for which the outstanding sample was requested.
     pending_sample_reason: Option<SampleReason>,
     /// The metadata changed and will be broadcast with the next sample.
     is_metadata_pending: bool,
@@ -140,12 +141,10 @@ impl LocalHost {
         self.id
     }
 
-    /// The local host's advertised endpoint.
     pub fn endpoint(&self) -> Endpoint {
         self.identity.endpoint
     }
 
-    /// Whether another host appears to use our id.
     pub fn has_duplicate_id(&self) -> bool {
         self.has_duplicate_id
     }
@@ -160,7 +159,6 @@ impl LocalHost {
         &self.identity.encoded_metadata
     }
 
-    /// Id of the preferred cluster key.
     pub fn preferred_key_id(&self) -> Option<u8> {
         self.identity.key_ids.first().copied()
     }
@@ -230,8 +228,10 @@ impl LocalHost {
         }
     }
 
-    /// Stops marking reports as unavailable because `member` was heard, and also sends it the next report directly. It
-    /// may have got the marked report in a handshake, and all relays may be down.
+    /// Stops marking reports as unavailable, because `member` was heard.
+    ///
+    /// `member` may have got a marked report in a handshake, so it is sent the next report directly. After a mass
+    /// failure, no other host may be left to forward the broadcast.
     pub fn end_isolation(&mut self, member: NodeId, out: &mut Effects) {
         self.first_peer_after_isolation = Some(member);
         self.set_advertises_isolation(false, out);
@@ -244,7 +244,8 @@ impl LocalHost {
         self.pending_sample_reason = self.pending_sample_reason.max(Some(reason));
     }
 
-    /// Handles a completed sample.
+    /// Publishes a completed sample as its reason requires. A sample between reports is dropped unless it is urgent and
+    /// the rate limit allows an early report.
     pub fn handle_sample(&mut self, cx: &GossipContext, sample: LocalSample, out: &mut Effects) {
         let is_urgent = sample.is_urgent;
         match self.pending_sample_reason.take() {
@@ -337,7 +338,6 @@ impl LocalHost {
         }
     }
 
-    /// Whether the hash chain has no link for `version`.
     fn is_hash_chain_exhausted(&self, version: Version) -> bool {
         self.hash_chain
             .as_ref()
@@ -387,7 +387,6 @@ impl LocalHost {
         out.push(Effect::StoreLocalRecord(Record::Card(Box::new(metadata))));
     }
 
-    /// Handles a received record about the local host.
     pub fn handle_record_about_self(
         &mut self,
         cx: &GossipContext,
@@ -436,7 +435,6 @@ impl LocalHost {
         }
     }
 
-    /// Handles a version that a peer holds for the local host.
     pub fn handle_own_version_from_peer(&mut self, cx: &GossipContext, version: Version, out: &mut Effects) {
         if version > self.version {
             self.supersede_version(cx, version, out);
@@ -479,7 +477,8 @@ impl LocalHost {
         self.request_session(cx, cx.settings.interval, out);
     }
 
-    /// Replaces a session whose counters another host may have used. A session with its own key is immune.
+    /// Replaces the session (our identity for encryption) if it has no key pair. Another host can send in such a
+    /// session, and peers then reject our own datagrams as replays.
     pub fn replace_session_if_keyless(&mut self, cx: &GossipContext, out: &mut Effects) {
         if !self.keys.session().has_key() {
             self.replace_session(cx, out);
@@ -545,7 +544,6 @@ impl LocalHost {
         self.version = version;
     }
 
-    /// Adopts the id derived from the current endpoint.
     fn update_id_from_endpoint(&mut self, cx: &GossipContext, out: &mut Effects) {
         let old_id = std::mem::replace(&mut self.id, self.identity.endpoint.id());
         out.push(Effect::LocalIdChanged(old_id));
@@ -553,7 +551,6 @@ impl LocalHost {
         out.push(Effect::StartInitialSync);
     }
 
-    /// Whether `identity` has the current address and port.
     pub fn has_same_socket(&self, identity: &Identity) -> bool {
         identity.endpoint.socket() == self.identity.endpoint.socket()
     }
@@ -585,7 +582,6 @@ impl LocalHost {
         }
     }
 
-    /// Switches to a new session.
     pub fn set_session(&mut self, cx: &GossipContext, keys: SessionKeys, out: &mut Effects) {
         self.keys = keys;
         self.hash_chain = None;
@@ -602,7 +598,6 @@ impl LocalHost {
         out.push(Effect::GenerateSession);
     }
 
-    /// Broadcasts the local host's departure.
     pub fn announce_departure(&mut self, out: &mut Effects) {
         let Some(mut version) = self.version.next() else { return };
 
@@ -621,7 +616,6 @@ impl LocalHost {
         out.push(Effect::BroadcastDeparture(Departure { id: self.id, version, end, tail: Body::default() }));
     }
 
-    /// Builds a signed suspicion of `id` at `version`.
     pub fn build_suspicion(&self, id: NodeId, version: Version) -> Suspicion {
         let mut suspicion = Suspicion { id, version, by: self.id, signature: None, tail: Body::default() };
         sign_suspicion(&self.keys, &mut suspicion);

@@ -1,9 +1,10 @@
-//! Two-hop broadcast over affinity groups (Kelips; Gupta et al., IPTPS 2003).
+//! Delivers a record to every host, without its origin having to contact each one (Kelips; Gupta et al., IPTPS 2003).
 //!
-//! A *group* is the hosts whose ids share their first `prefix_bits` bits. A record's origin sends it in a *handover*
-//! message to one member of each group, its *relay*. The relay batches records from many origins and sends them to its
-//! group as a *bundle*, so each host receives one copy. `Relay` plays both roles. In *direct mode*, used for up to 20
-//! hosts, each host is its own group and the handover is the only hop.
+//! A *group* is the hosts whose ids share their first `prefix_bits` bits. The origin sends the record in a *handover*
+//! to one member of each group, its *relay*. The relay collects records from many origins, and sends them to its group
+//! as a *bundle*. Every host plays both roles.
+//!
+//! Up to 20 hosts use *direct mode* instead: each host is its own group, so the handover is the only hop.
 //!
 //! Periodic reports are *routine*. Everything else is *urgent*, including a *suspicion* that a host has crashed and the
 //! newer report with which that host *refutes* it. See `docs/internals/gossip.md`.
@@ -63,8 +64,10 @@ const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(200);
 /// of a suspicion then try many different paths.
 const FALLBACK_RELAY_COUNT: usize = 2;
 
-/// A reference to a record, resolved at send time so that the latest version is sent. Reports and metadata sort first:
-/// suspicions can fill many datagrams, and a refutation must arrive within 0.7 s.
+/// Names a record, whose latest version is looked up when it is sent.
+///
+/// Reports and metadata have priority 0, and so are sent before suspicions and departures. Suspicions can fill many
+/// datagrams, and must not delay a refutation, which has 0.7 s to arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RecordRef {
     priority: u8,
@@ -117,7 +120,6 @@ pub(crate) struct BroadcastContext<'a> {
     pub outbox: &'a mut Outbox,
 }
 
-/// Batching and retransmission state.
 #[derive(Clone, Debug)]
 pub(crate) struct Relay {
     /// Hosts with a queued report, and the prefix length of the target group.
@@ -233,9 +235,8 @@ impl Relay {
         self.retransmissions.push(Retransmission { record_ref, transmissions_left });
     }
 
-    /// Sends the local report to one relay in each other group, and queues it for our own group, whose relay is this
-    /// host. A prefix shorter than `DIRECT_MODE_PREFIX_BITS` means that there are groups; in direct mode, nothing is
-    /// queued.
+    /// Sends the local report to one relay in each other group. Except in direct mode, it is also queued for our own
+    /// group, whose relay is this host.
     pub fn send_report_to_relays(&mut self, cx: &GossipContext, broadcast_context: &mut BroadcastContext) {
         self.last_report_relays.clear();
         broadcast_context.send_to_relays(
@@ -395,8 +396,7 @@ impl Relay {
         }
     }
 
-    /// Sends due bundles and retransmissions. `is_awaiting_address_validation` identifies hosts with a metadata record awaiting address
-    /// validation.
+    /// Sends the bundles and retransmissions that are due.
     pub fn tick(
         &mut self,
         cx: &GossipContext,
@@ -463,7 +463,8 @@ impl Relay {
             return;
         }
 
-        // If no suspicion of a host is stored, not even a refuted one, its report cannot be a refutation.
+        // The lower rate for load reports must not delay a refutation. A report therefore counts as a load report only
+        // if no suspicion of its host is stored, not even a refuted one.
         let is_load_report = |record_ref: &RecordRef| {
             record_ref.is_report() && cx.roster.get(record_ref.id).is_some_and(|host| host.suspicion.is_none())
         };
@@ -520,8 +521,9 @@ impl BroadcastContext<'_> {
         }
     }
 
-    /// Sends `records` to the best relay of each group, preferring those not in `already_tried_relays`. If that list is
-    /// empty, our own group is skipped, because this host is its first relay.
+    /// Sends `records` to the best relay of each group, preferring those not in `already_tried_relays`.
+    ///
+    /// That list is empty on the first transmission. Our own group is then skipped, because this host relays to it.
     fn send_to_relays(
         &mut self,
         cx: &GossipContext,
@@ -611,12 +613,10 @@ impl BroadcastContext<'_> {
     }
 }
 
-/// Batching delay for the routine reports of a host with this interval.
 fn batch_delay(interval: Duration) -> Duration {
     interval / ROUTINE_BATCHES_PER_INTERVAL
 }
 
-/// Resolves `record_ref` to the latest stored records.
 fn resolve_records(cx: &GossipContext, record_ref: RecordRef) -> Vec<Aged<Record>> {
     const REPORT_KIND: u32 = RecordKind::Report as u32;
     const METADATA_KIND: u32 = RecordKind::Card as u32;

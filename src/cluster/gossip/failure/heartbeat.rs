@@ -1,14 +1,14 @@
-//! Heartbeat failure detector with SWIM-style probes (Das, Gupta and Motivala, DSN 2002).
+//! Detects crashed hosts, with heartbeats and SWIM-style probes (Das, Gupta and Motivala, DSN 2002). The times below
+//! are for the default report interval T of 20 s.
 //!
 //! Hosts form a ring, ordered by id. Each sends heartbeats to its three successors, its *watchers*, and watches its
-//! three predecessors, its *neighbours*. With the default report interval T of 20 s, a watcher expects a datagram every
-//! 2.4 s. After 2.9 s of silence it starts a *probe*: twelve pings in about a second, during which it asks
-//! three *helpers* to ping the host too. If that also fails, it raises a *suspicion*, which a live host refutes with a
-//! newer report.
+//! three predecessors, its *neighbours*. After 2.9 s of silence, a watcher starts a *probe*: it sends twelve pings in
+//! about a second, and asks three *helpers* to ping the host too. If that fails, it raises a *suspicion*, which a live
+//! host refutes with a newer report.
 //!
-//! Heartbeats usually also *rotate*: every 0.8 s, one goes to the next watcher in turn, regardless of other traffic. A
-//! watcher that misses one sends a *hello* (a handshake request), through which a host that restarted with an empty
-//! table rejoins.
+//! An ordinary heartbeat goes to a watcher that has been sent nothing for 2.4 s. A *rotating* heartbeat goes to the
+//! next watcher in turn every 0.8 s, regardless of other traffic. A watcher that misses a rotating one sends a *hello*
+//! (a handshake request), through which a host that restarted with an empty table rejoins.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -40,10 +40,9 @@ const HEARTBEAT_GRACE_PERIOD: Duration = Duration::from_millis(500);
 const PINGS_PER_PROBE: u8 = 12;
 const PING_INTERVAL: Duration = Duration::from_millis(80);
 
-/// Helpers per indirect probe.
 const INDIRECT_PROBE_PEER_COUNT: usize = 3;
 
-/// A host may be unreachable if a helper hears it while this many of our pings go unanswered.
+/// Our path to a host may be broken if a helper hears the host after this many of our pings went unanswered.
 const UNANSWERED_PINGS_THRESHOLD: u8 = 4;
 
 /// Deadline for a new report after a helper claims that a ring neighbour is alive. The claim alone could be false.
@@ -60,7 +59,8 @@ const SILENT_WATCHER_TIMEOUT: Duration = Duration::from_secs(120);
 /// disconnected host considers itself isolated before this time, and then suspects no peer.
 const INDIRECT_PROBER_SILENCE_MAX: Duration = Duration::from_secs(20);
 
-/// A timeout doubled n times is kept for n + 1 times this many intervals.
+/// How long a silence timeout stays doubled after a refuted suspicion: this many T, plus as many for each doubling.
+/// With T = 20 s, one doubling lasts 400 s.
 const BACKOFF_LIFETIME_IN_INTERVALS: u32 = 10;
 
 #[derive(Clone, Copy, Debug)]
@@ -77,7 +77,6 @@ pub(crate) struct FailureDetector {
     rng: SeededRng,
     watched: Vec<WatchedHost>,
     watchers: Vec<Watcher>,
-    /// Position in the heartbeat rotation.
     next_watcher_index: usize,
     next_round_robin_heartbeat_at: Timestamp,
     /// Hosts that send us heartbeats but are not our ring neighbours, because they reach fewer peers.
@@ -106,7 +105,6 @@ struct WatchedHost {
     probe: Option<Probe>,
 }
 
-/// A probe in progress.
 #[derive(Clone, Debug)]
 struct Probe {
     started_at: Timestamp,
@@ -127,7 +125,6 @@ struct TimeoutBackoff {
     changed_at: Timestamp,
 }
 
-/// The heartbeat period of a host with this interval.
 fn heartbeat_period(interval: Duration) -> Duration {
     interval.clamp(HEARTBEAT_PERIOD_MIN, HEARTBEAT_PERIOD_MAX)
 }
@@ -161,12 +158,10 @@ impl Probe {
 }
 
 impl WatchedHost {
-    /// Start of the current silence.
     fn silent_since(&self, cx: &GossipContext) -> Timestamp {
         cx.last_heard(self.id).map_or(self.watched_since, |last_heard| last_heard.max(self.watched_since))
     }
 
-    /// Whether the probe has sent all its pings.
     fn has_sent_all_pings(&self) -> bool {
         self.probe.as_ref().is_some_and(|probe| probe.pings_sent >= PINGS_PER_PROBE)
     }
@@ -257,7 +252,6 @@ impl FailureDetector {
         }
     }
 
-    /// The peers that watch the local host.
     pub fn watchers(&self) -> impl Iterator<Item = NodeId> {
         self.watchers.iter().map(|watcher| watcher.id)
     }
@@ -300,7 +294,6 @@ impl FailureDetector {
         }
     }
 
-    /// Records that a message was sent to `id`.
     pub fn record_message_sent(&mut self, now: Timestamp, id: NodeId) {
         self.watchers.iter_mut().filter(|watcher| watcher.id == id).for_each(|watcher| watcher.last_sent = now);
     }
@@ -359,7 +352,6 @@ impl FailureDetector {
         self.update_deadline(cx);
     }
 
-    /// Sends a heartbeat to the next watcher in turn, and schedules the following one.
     fn send_round_robin_heartbeat(&mut self, cx: &GossipContext, out: &mut Effects) {
         let next_heartbeat_at = self.next_round_robin_heartbeat_at.after(round_robin_heartbeat_interval());
         self.next_round_robin_heartbeat_at =
@@ -504,7 +496,6 @@ impl FailureDetector {
         backoff.changed_at = now;
     }
 
-    /// Handles an ICMP port unreachable error.
     pub fn handle_port_unreachable(&mut self, now: Timestamp, id: NodeId) {
         let probe = Probe::new(now, &mut self.rng);
         if let Some(watched) = self.watched.iter_mut().find(|watched| watched.id == id) {

@@ -26,7 +26,6 @@ pub(crate) struct IndirectProbes {
     deadline: Option<Timestamp>,
 }
 
-/// One requested probe.
 #[derive(Clone, Debug)]
 struct IndirectProbe {
     requester: Destination,
@@ -135,9 +134,6 @@ impl IndirectProbes {
 
         for probe in &mut self.probes {
             let last_heard = cx.last_heard(probe.probe_request.suspect);
-            // A probe without a verdict finds the suspect alive as soon as it is heard. Otherwise, when its next step
-            // is due, it sends a ping or, after the last one, finds the suspect silent. Only a new verdict is sent
-            // below.
             if probe.cached_result.is_none() && last_heard.is_some_and(|last_heard| last_heard > probe.started_at) {
                 probe.cached_result = Some(Verdict::Alive);
             } else if probe.next_step_at > cx.now {
@@ -149,12 +145,15 @@ impl IndirectProbes {
                 out.push(Effect::Send(Destination::Member(probe.probe_request.suspect), ping));
                 continue;
             } else if probe.cached_result.is_none() {
+                // Every ping went unanswered.
                 probe.cached_result = Some(Verdict::Silent);
             } else {
+                // The verdict was sent earlier, so the probe only waits to expire.
                 probe.next_step_at = probe.started_at.after(PROBE_RESULT_CACHE_TTL);
                 continue;
             }
 
+            // Only a probe that has just reached its verdict gets here.
             probe.next_step_at = probe.started_at.after(PROBE_RESULT_CACHE_TTL);
             if let Some(probe_result) = probe.cached_result {
                 send_probe_result(probe.requester, probe.probe_request, probe_result, out);

@@ -8,11 +8,10 @@ use crate::model::{NodeId, Timestamp};
 use crate::cluster::gossip::context::GossipContext;
 use crate::cluster::rate_limit::TokenBucket;
 
-/// Rate limit for requests.
 const REQUEST_BURST_MAX: u32 = 8;
 const REQUEST_REFILL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A report younger than this is reused.
+/// A report younger than this is reused. An older one may predate the peer's check, and would then prove nothing.
 const REUSABLE_REPORT_AGE_MAX: Duration = Duration::from_millis(50);
 
 /// Peers waiting for the next local report.
@@ -55,7 +54,6 @@ impl PendingLivenessRequests {
         LivenessReply::NextReport
     }
 
-    /// Removes and returns the waiting peers.
     pub fn take_waiting_peers(&mut self) -> Vec<NodeId> {
         std::mem::take(&mut self.waiting_peers)
     }

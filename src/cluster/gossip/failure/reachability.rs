@@ -1,12 +1,11 @@
-//! Tracks peers that are alive but unreachable, for example behind a firewall, NAT or faulty switch.
+//! Tracks peers that are alive but unreachable, for example behind a firewall, NAT or faulty switch. Such peers are
+//! excluded from failure detection and repair, and are pinged occasionally to detect recovery. T is the report
+//! interval.
 //!
-//! A peer is *unreachable* if it shows a sign of life, such as a relayed report, from after it stopped answering our
-//! pings. Until then it is only *unresponsive*, since it may have crashed. Unreachable peers are excluded from failure
-//! detection and repair, and are pinged occasionally to detect recovery. T is the report interval.
+//! A peer that does not answer our pings is *unresponsive*, and may have crashed. It becomes *unreachable* if it then
+//! shows a sign of life, such as a new report that another host passes on. An answer clears both states.
 //!
-//! A *check* sends up to eight pings within a second, for example to a host that we begin to watch for crashes. An
-//! unsuspected host is unreachable if it answers none, but we receive a report that it made after that second. We may
-//! then check up to 64 other peers, because the same fault could hide them too.
+//! A *check* sends up to eight pings within a second, for example to a host that we begin to watch for crashes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,12 +30,12 @@ const SILENCE_THRESHOLD_MIN: Duration = Duration::from_secs(2);
 /// Even a busy host answers a ping within this time.
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Maximum pings per check. Wrongly marking a peer as unreachable stops us monitoring it and triggers up to 64 more
-/// checks, so it must be rare: at 30% loss all eight fail once in 200.
+/// Maximum pings per check. At 30% loss all eight fail once in 200. That must be rare, because we then stop monitoring
+/// the peer and check many others.
 const PINGS_PER_CHECK: u8 = 8;
 const PING_RETRY_INTERVAL: Duration = Duration::from_millis(125);
 
-/// Frequency and size limits of a reachability sweep, which skips peers that were just heard.
+/// The limits of `ping_silent_peers`.
 const SILENT_PEER_SCAN_INTERVAL_MIN: Duration = Duration::from_secs(10);
 const SILENT_PEERS_PER_SCAN_MAX: usize = 64;
 const RECENTLY_HEARD_WINDOW: Duration = Duration::from_secs(1);
@@ -45,8 +44,8 @@ const RECENTLY_HEARD_WINDOW: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub(crate) struct Reachability {
     rng: SeededRng,
-    /// Since when each peer has answered no ping. A check sets this to `PING_TIMEOUT` after its first ping, so it can
-    /// be in the future.
+    /// The unresponsive peers, and since when. A check allows `PING_TIMEOUT` for an answer, so the time can be in the
+    /// future.
     unanswered_since: BTreeMap<NodeId, Timestamp>,
     /// Checks in progress: the time of the next ping and the number remaining.
     active_ping_checks: BTreeMap<NodeId, (Timestamp, u8)>,
@@ -80,7 +79,6 @@ impl Reachability {
         self.unreachable_peers.contains_key(&id) || self.unanswered_since.contains_key(&id)
     }
 
-    /// Whether no peer is known to be unreachable.
     pub fn are_all_peers_reachable(&self) -> bool {
         self.unreachable_peers.is_empty()
     }
@@ -93,7 +91,6 @@ impl Reachability {
         ping_times.chain(self.reply_deadlines.values().copied()).chain(self.next_ping_at).min()
     }
 
-    /// Records that pings have gone unanswered since `since`.
     pub fn record_missing_reply(&mut self, id: NodeId, since: Timestamp) {
         self.unanswered_since.entry(id).or_insert(since);
     }
@@ -106,6 +103,8 @@ impl Reachability {
     }
 
     /// Records that `id` was alive at `alive_at`. If it was already ignoring our pings then, it is unreachable.
+    ///
+    /// The arrival of a record is not reported here if another host had suspected `id` of having crashed.
     pub fn record_peer_alive(&mut self, cx: &GossipContext, id: NodeId, alive_at: Timestamp, out: &mut Effects) {
         if self.unanswered_since.get(&id).is_some_and(|since| alive_at > *since) {
             self.mark_unreachable(cx.now, id, out);
@@ -122,7 +121,7 @@ impl Reachability {
         out.push(Effect::InvalidateLiveSet);
     }
 
-    /// Checks the peers that were not just heard. Their next records then reveal which are unreachable.
+    /// Checks up to 64 peers that were not just heard, because the fault that hides one peer could hide them too.
     fn ping_silent_peers(&mut self, cx: &GossipContext, out: &mut Effects) {
         let delay = cx.settings.interval.max(SILENT_PEER_SCAN_INTERVAL_MIN);
         if self.last_silent_peer_scan_at.is_some_and(|swept_at| cx.now.since(swept_at) < delay) {
@@ -155,8 +154,8 @@ impl Reachability {
         }
     }
 
-    /// Checks a live peer that may not hear us, and decides after `PING_TIMEOUT`. The peer is unreachable if it has not
-    /// answered by then, but has published a record since the first ping.
+    /// Starts a check with a deadline, for a live peer that may not hear us. The peer is unreachable if it has not
+    /// answered after `PING_TIMEOUT`, but has published a record since the first ping.
     pub fn check_outbound_reachability(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         let is_already_tracked = self.is_unreachable(id) || self.reply_deadlines.contains_key(&id);
         if cx.live_set.is_live(id) && id != cx.local_id && !is_already_tracked {
@@ -165,8 +164,8 @@ impl Reachability {
         }
     }
 
-    /// Starts pinging `id`. Unless it answers, any sign of life from more than `PING_TIMEOUT` later marks it as
-    /// unreachable.
+    /// Starts a check without a deadline. Until `id` answers, any sign of life from more than `PING_TIMEOUT` later
+    /// marks it as unreachable.
     pub fn start_ping_check(&mut self, now: Timestamp, id: NodeId, out: &mut Effects) {
         if !self.is_unresponsive(id) {
             self.active_ping_checks.insert(id, (now.after(PING_RETRY_INTERVAL), PINGS_PER_CHECK - 1));
@@ -202,8 +201,7 @@ impl Reachability {
             self.reply_deadlines.iter().filter(|(_, deadline)| **deadline <= cx.now).map(|(id, _)| *id).collect();
         for id in overdue_peers {
             let pinged_at = self.reply_deadlines.remove(&id).map(|deadline| deadline.before(PING_TIMEOUT));
-            // A peer that published a record after our first ping is alive, and so unreachable. Any other may have
-            // crashed, which the failure detector decides.
+            // A peer without a new record may have crashed, which the failure detector decides.
             if cx.roster.get(id).and_then(Host::newest_record_at) > pinged_at {
                 self.mark_unreachable(cx.now, id, out);
             }

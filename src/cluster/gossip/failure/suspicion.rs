@@ -1,12 +1,11 @@
-//! Local verification of suspicions, and delivery of refutations.
+//! Keeps a live host available when a peer wrongly claims that it has crashed, as happens if a link between them fails.
 //!
-//! A *suspicion* is the claim of a watcher (the *accuser*) that a host (the *suspect*) has crashed. It takes effect
-//! after a grace period of 0.7 s, unless the suspect *refutes* it with a newer report. T is the report interval.
+//! That claim is a *suspicion*, which an *accuser* raises against a *suspect* that it watches. It takes effect after a
+//! grace period of 0.7 s, unless the suspect *refutes* it with a newer report. T is the report interval.
 //!
-//! A watcher cannot distinguish a partition from a crash, so a host that recently heard the suspect pings it during the
-//! grace period. If the suspect responds, it stays available locally, receives the suspicion and refutes it. The report
-//! is forwarded to the accuser, which broadcasts it. Only the suspect's own record clears a suspicion on other hosts;
-//! otherwise a peer could keep a dead host alive.
+//! If this host heard the suspect recently, it starts a *check*: it pings the suspect during the grace period. A
+//! suspect that responds stays available here, and is sent the suspicion. We forward its refutation to the accuser,
+//! which broadcasts it. Our word alone clears no suspicion on other hosts, or a peer could keep a dead host alive.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -44,7 +43,6 @@ const SUSPECTING_HOSTS_MAX: usize = 16;
 const STALE_SUSPICION_BURST_MAX: u32 = 4;
 const STALE_SUSPICION_REFILL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Suspicions under verification.
 #[derive(Clone, Debug)]
 pub(crate) struct SuspicionChecks {
     checks: BTreeMap<NodeId, SuspicionCheck>,
@@ -111,7 +109,6 @@ impl SuspicionChecks {
         self.deadline = self.checks.values().map(check_deadline).min();
     }
 
-    /// Whether `host` was heard recently enough to be presumed reachable.
     fn was_recently_heard(cx: &GossipContext, host: &Host) -> bool {
         let interval = cx.live_set.expiry_thresholds(host).interval;
         let recently_heard_window = (interval * RECENTLY_HEARD_WINDOW_PERCENT / 100).max(RECENTLY_HEARD_WINDOW_MIN);
@@ -163,10 +160,11 @@ impl SuspicionChecks {
         self.tick(cx, out);
     }
 
-    /// Handles a suspicion that is too many reports behind to accept, by sending the latest report to a watcher.
+    /// Sends our latest report of `id` to one of its watchers. Call it after dropping a suspicion that is too many
+    /// reports behind.
     ///
-    /// The watchers may have accepted the suspicion, and would then raise no other. With the report, the watcher
-    /// either renews the suspicion or learns that `id` is alive.
+    /// The watchers may have accepted that suspicion, and would then raise no other, even after a real crash. With the
+    /// report, the watcher either raises a current suspicion or learns that `id` is alive.
     pub fn send_report_to_watcher(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         if cx.roster.active_suspicion(id).is_some() || !self.stale_suspicion_rate_limit.try_take(cx.now) {
             return;
@@ -183,7 +181,6 @@ impl SuspicionChecks {
         }
     }
 
-    /// Takes a token for renewing a stale suspicion.
     pub fn allow_stale_suspicion_renewal(&mut self, now: Timestamp) -> bool {
         self.stale_suspicion_rate_limit.try_take(now)
     }
@@ -203,8 +200,8 @@ impl SuspicionChecks {
             return;
         }
 
-        // An expired check continues until an unrefuted suspect has been silent for `retention`. This uses the median
-        // T, which the suspect cannot inflate.
+        // Extend an expired check if its suspect has not refuted, but was heard within `retention`. That time uses the
+        // cluster's median T, which the suspect cannot inflate.
         let retention = (cx.live_set.median_interval * RECENTLY_HEARD_WINDOW_PERCENT / 100).max(CHECK_LIFETIME);
         let expired_ids: Vec<NodeId> =
             self.checks.iter().filter(|(_, check)| check.expires_at <= cx.now).map(|(id, _)| *id).collect();

@@ -29,7 +29,6 @@ const ISOLATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Healing waits up to T divided by this for another event to wake the process.
 const PARTITION_HEAL_TIMER_SLACK_DIVISOR: u32 = 20;
 
-/// Discovery timers and isolation state.
 #[derive(Clone, Debug)]
 pub(crate) struct Discovery {
     seeds: Seeds,
@@ -65,12 +64,11 @@ impl Discovery {
         self.isolated
     }
 
-    /// When a member was last heard.
     pub fn last_heard(&self) -> Option<Timestamp> {
         self.has_heard_from_member.then_some(self.last_heard)
     }
 
-    /// From this time, any tick tries to heal partitions.
+    /// From this time, a tick that runs for any other reason also heals partitions, which saves a wake-up.
     pub fn tick_window_start(&self) -> Timestamp {
         self.next_partition_heal_at
     }
@@ -89,7 +87,6 @@ impl Discovery {
         self.seeds.deadline().into_iter().fold(heal_deadline.min(hello_deadline), Timestamp::min)
     }
 
-    /// The seed addresses.
     pub fn seeds(&self) -> &[SocketAddr] {
         self.seeds.addresses()
     }
@@ -137,9 +134,10 @@ impl Discovery {
 
         if has_become_isolated {
             out.push(Effect::LogEvent(Event::Isolated));
-            // Another host can use up the counters of a session that has no key pair. Peers then reject our datagrams
-            // as replays, so the effect replaces such a session. A host that never had peers keeps its session, because
-            // the first peer may be about to answer.
+            // Peers may be silent because they reject our datagrams as replays. That happens if another host has sent
+            // in our session (our identity for encryption), which is possible if the session has no key pair. The
+            // effect replaces such a session. A host that never had peers keeps its session, because its first peer may
+            // be about to answer.
             if self.has_heard_from_member {
                 out.push(Effect::SessionMayBeExhausted);
             }
@@ -209,8 +207,7 @@ impl Discovery {
         }
     }
 
-    /// Heals partitions: once per T, sends a hello to an absent seed and an absent host. Every second time that host is
-    /// the most recently lost one.
+    /// Sends a hello to an absent seed and an absent host. Every second time, that host is the most recently lost one.
     fn heal_partitions(
         &mut self,
         cx: &GossipContext,

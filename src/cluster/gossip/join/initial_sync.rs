@@ -1,13 +1,13 @@
-//! Initial sync: how a joining host fetches the metadata of all other hosts, by rapid anti-entropy (Demers et al., PODC
-//! 1987).
+//! Lets a joining host quickly fetch the metadata of all other hosts (anti-entropy; Demers et al., PODC 1987).
+//! `node::joining` runs this *initial sync* in *rounds*, and handles the replies.
 //!
-//! `node::joining` runs the *rounds* and handles the replies. In each round, the host sends a *digest* (a hash of all
-//! its metadata records) to three peers, and requests the id ranges (*buckets*) that differ. The sync ends after three
-//! consecutive replies with nothing new (fewer with fewer peers), or when the rounds run out. `repair::digests` then
-//! continues at a lower rate.
+//! In each round, the host sends three peers a *digest*, which is a hash of all its metadata records. It then requests
+//! the id ranges (*buckets*) that differ. A peer *agrees* if it has nothing new for us. The sync ends after three
+//! agreements in a row (fewer with fewer peers), or when the rounds run out. `repair::digests` then continues at a
+//! lower rate.
 //!
-//! A *group* is the hosts that share an id prefix. Requests preferably go to *contacts*: verified peers that we have
-//! heard directly, a few in each group.
+//! A *group* is the hosts that share an id prefix. Requests preferably go to *contacts*: the few verified peers in each
+//! group that we have heard directly.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -19,7 +19,6 @@ use crate::cluster::gossip::contacts;
 use crate::cluster::gossip::context::{Effect, Effects, GossipContext};
 use crate::cluster::gossip::repair::digests::table_digest;
 
-/// Time between rounds.
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Time to the next round after a response with many new metadata records.
@@ -45,7 +44,6 @@ const DELAYED_REQUESTS_MAX: usize = 256;
 /// Maximum recently discovered hosts kept as candidates for the next round.
 const DISCOVERED_HOSTS_MAX: usize = 256;
 
-/// State of the initial sync.
 #[derive(Clone, Debug)]
 pub(crate) struct InitialSync {
     /// `None` once the table has converged.
@@ -59,7 +57,6 @@ pub(crate) struct InitialSync {
     delayed_requests: VecDeque<(Timestamp, Destination, Message)>,
 }
 
-/// Progress of a running sync.
 #[derive(Clone, Copy, Debug)]
 struct SyncProgress {
     rounds_left: u8,
@@ -117,7 +114,6 @@ impl InitialSync {
         self.progress.get_or_insert(SyncProgress::new(now));
     }
 
-    /// Ends the sync.
     pub fn finish(&mut self, now: Timestamp) {
         self.progress = None;
         self.ended_at = now;
@@ -125,11 +121,12 @@ impl InitialSync {
         self.peers_with_our_metadata.clear();
     }
 
-    /// Whether a relay should skip this metadata record, because the members of its group have probably fetched it in
-    /// their own syncs, as in a cluster-wide start. A member that has not will request it on the host's next report.
+    /// Whether this host need not forward a metadata record to its group, as it normally would for the record's owner.
+    /// When a whole cluster starts, the group's members fetch such records in their own syncs. A member that has not
+    /// will request the record on the owner's next report.
     ///
-    /// That applies if we first saw the host's session (one run of its daemon) before our sync ended, and the record
-    /// already existed then. Later changes to the metadata are relayed.
+    /// That applies if we first saw the owner's session (one run of its daemon) before our sync ended, and the record
+    /// already existed then.
     pub fn arrived_during_initial_sync(&self, cx: &GossipContext, record_ref: &RecordRef) -> bool {
         let sync_end_time = if self.is_joining() { cx.now } else { self.ended_at };
         let Some(host) = cx.roster.get(record_ref.id).filter(|host| host.session_first_seen() < sync_end_time) else {
@@ -213,7 +210,6 @@ impl InitialSync {
         }
     }
 
-    /// Sends the delayed requests that are due.
     pub fn send_delayed_requests(&mut self, now: Timestamp, out: &mut Effects) {
         while self.delayed_requests.front().is_some_and(|(deadline, ..)| *deadline <= now) {
             out.extend(
@@ -253,8 +249,8 @@ impl InitialSync {
         }
     }
 
-    /// Picks up to three distinct peers. The first attempt aims at our own group. Later ones alternate between the
-    /// groups of any live host and of a recently discovered one. Without a contact there, a random host is taken.
+    /// Picks up to three distinct peers. Each attempt draws a random host, and takes a contact in its group, or else
+    /// the host itself. Every second attempt draws from the recently discovered hosts.
     fn choose_sync_peers(&self, cx: &GossipContext, rng: &mut SeededRng) -> Vec<NodeId> {
         let mut peers = Vec::with_capacity(PEERS_PER_ROUND);
         for attempt in 0..4 * PEERS_PER_ROUND {
@@ -265,7 +261,7 @@ impl InitialSync {
             };
             let Some(random_id) = rng.choose(candidates).copied() else { break };
 
-            // Our own group must learn of us, because other hosts fetch our metadata from it.
+            // Try our own group first. It must learn of us, because other hosts fetch our metadata from it.
             let target_id = if attempt == 0 { cx.local_id } else { random_id };
             let id = contacts::random_direct_peer_in_group(cx, rng, target_id, |id| !peers.contains(&id))
                 .unwrap_or(random_id);
@@ -289,7 +285,6 @@ impl InitialSync {
         })
     }
 
-    /// Resets the count of consecutive agreements.
     pub fn reset_matching_digests(&mut self) {
         if let Some(progress) = &mut self.progress {
             progress.matching_digest_count = 0;

@@ -17,8 +17,8 @@ const RECONNECTORS_PER_ABSENT_HOST: usize = 2;
 /// Initial retry period. Two peers alternate, one every 450 ms, so that a host can rejoin within two seconds.
 const RETRY_INTERVAL: Duration = Duration::from_millis(900);
 
-/// After an hour, the period is the absence divided by this: 9 s after ten hours. Retries slow down because each hello
-/// to a powered-off host causes an ARP or neighbour discovery broadcast.
+/// The retry period grows with the absence, which is divided by this: 0.9 s for the first hour, and 9 s after ten
+/// hours. Retries slow down because each hello to a powered-off host causes an ARP or neighbour discovery broadcast.
 const ABSENCE_TO_RETRY_DELAY_RATIO: u32 = 4_000;
 
 /// How often a host rechecks whether it is responsible for the retries.
@@ -101,7 +101,6 @@ impl Reconnector {
         self.absent_hosts.keys()
     }
 
-    /// The absent address at `index`.
     pub fn absent_address_at_index(&self, index: usize) -> Option<SocketAddr> {
         self.absent_hosts.keys().nth(index).copied()
     }
@@ -110,7 +109,6 @@ impl Reconnector {
         self.absent_hosts.len()
     }
 
-    /// The most recently lost address.
     pub fn most_recently_absent_address(&self) -> Option<SocketAddr> {
         self.absent_hosts.iter().max_by_key(|(_, absent)| absent.absent_since).map(|(address, _)| *address)
     }

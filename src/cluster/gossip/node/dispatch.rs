@@ -91,7 +91,7 @@ impl NodeComponents {
         }
     }
 
-    /// The earliest time at which a timer may run ahead of its deadline.
+    /// From this time, some timer may run ahead of its deadline, to share a wake-up with other work.
     pub fn tick_window_start(&self) -> Timestamp {
         self.local_host
             .tick_window_start()
@@ -124,7 +124,6 @@ impl NodeComponents {
         periodic_deadlines.into_iter().chain(optional_deadlines.into_iter().flatten()).min().unwrap_or_default()
     }
 
-    /// Builds the components' view of the node.
     fn context<'a>(
         &self,
         now: Timestamp,
@@ -148,7 +147,6 @@ impl NodeComponents {
 }
 
 impl Node {
-    /// The read-only view of this node at `now`.
     pub(super) fn context(&self, now: Timestamp) -> GossipContext<'_> {
         self.components.context(now, &self.settings, self.clock, &self.roster, &self.live_set)
     }
@@ -168,7 +166,6 @@ impl Node {
         result
     }
 
-    /// Runs a broadcast operation.
     pub(super) fn with_broadcast_context(
         &mut self,
         now: Timestamp,
@@ -248,7 +245,6 @@ impl Node {
         }
     }
 
-    /// Stores a local record in the table.
     fn store_local_record(&mut self, now: Timestamp, record: Record) {
         let id = self.components.local_host.id();
         match record {

@@ -1,7 +1,6 @@
-//! Validates received records, merges them into the table and notifies the components. Each record must pass admission
-//! (age and limits) and authentication. Metadata that conflicts with a known host is held while its address is checked.
+//! Decides which received records enter the table of hosts, and which of them this host may relay to others.
 //!
-//! A record's *origin* is the host that created it. For a *suspicion*, the claim that a host has crashed, that is
+//! A record's *origin* is the host that created it. For a *suspicion*, the claim that a host has crashed, the origin is
 //! the *accuser*. A new host stays *unverified* until it answers a handshake or two *confirming peers* pass on its
 //! records.
 
@@ -25,12 +24,16 @@ use crate::cluster::gossip::validate::signatures::{Authenticity, RecordSource};
 pub(super) struct MergeOutcome {
     /// Current records that the sender originated, which may be relayed.
     pub records_to_relay: Vec<RecordRef>,
-    /// The number of new metadata records.
     pub new_metadata_count: usize,
 }
 
 impl Node {
-    /// Merges the acceptable `records`.
+    /// Merges one datagram's `records`. Each record about another host takes these steps:
+    ///
+    /// 1. It is dropped unless it passes admission (age and limits) and authentication.
+    /// 2. Metadata that conflicts with a known host is held while its address is checked.
+    /// 3. The record is merged, and may help to verify its host.
+    /// 4. It is listed for relaying if it qualifies, and failure detection learns of it.
     pub(super) fn merge_records(
         &mut self,
         now: Timestamp,
@@ -107,8 +110,7 @@ impl Node {
                     )
                 });
                 if is_deferred {
-                    // Queue the held record anyway. The relay looks it up only when it sends, by which time the address
-                    // check may have released it.
+                    // List the held record for relaying anyway. Relaying waits for the address check.
                     if is_from_origin {
                         outcome.records_to_relay.push(record_ref);
                     }
@@ -199,8 +201,9 @@ impl Node {
             if is_suspicion {
                 self.handle_received_suspicion(now, id);
             } else if merge_result == MergeResult::New {
-                // Take the record as a sign of life, unless another host suspected `id`. The record may then be a
-                // crashed host's last report, delayed by a peer. That host must not count as alive but unreachable.
+                // A new record is a sign of life, unless another host had suspected `id`. The record may then be the
+                // last report before a crash, which a peer delayed. Counting it could mark a crashed host as merely
+                // unreachable.
                 if previous_accuser.is_none_or(|accuser| accuser == self.components.local_host.id()) {
                     self.record_host_alive(now, id, created_at);
                 }
@@ -263,8 +266,8 @@ impl Node {
                 }
                 true
             }
-            // Drop the suspicion, which may be a replay. The hosts that watch the suspect may have accepted it, and
-            // would then raise no other. The latest report lets one of them renew or withdraw it.
+            // Drop the suspicion, which may be a replay. In case the crash is real, send the suspect's latest report to
+            // a host that monitors it. That host can then raise a current suspicion.
             Authenticity::Stale => {
                 self.with_components(now, |components, cx, out| {
                     components.suspicions.send_report_to_watcher(cx, id, out)
@@ -294,7 +297,6 @@ impl Node {
         }
     }
 
-    /// Notifies an origin that its record is out of date.
     fn notify_origin_of_stale_record(
         &mut self,
         now: Timestamp,
