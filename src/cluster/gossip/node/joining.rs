@@ -1,7 +1,8 @@
-//! Coordinates a join. When an unknown peer answers our *hello* (a handshake request), we send it our metadata and
-//! a *digest*, the hash of all metadata that we hold. If its digest differs, it returns the hashes of 64 id ranges
-//! (*buckets*), and we request those that differ. This *initial sync* repeats until peers have nothing new, and then we
-//! broadcast our metadata.
+//! Fetches the list of hosts when this host joins a network. `Node` calls it on each tick and for peers' replies.
+//!
+//! When an unknown peer answers our *hello* (a handshake request), we send it our metadata and a *digest*, the hash of
+//! all metadata that we hold. If its digest differs, it returns the hashes of 64 id ranges (*buckets*), and we request
+//! those that differ. This *initial sync* repeats until peers have nothing new. We then broadcast our metadata.
 
 use std::net::SocketAddr;
 
@@ -17,8 +18,8 @@ use crate::cluster::gossip::{Event, NodeOutput};
 
 impl Node {
     pub(super) fn tick_cluster_join(&mut self, now: Timestamp) {
-        // If no member has been heard yet but a peer is alive, count that peer as heard. Only datagrams from members
-        // are recorded, and during a join all of them may arrive before their senders become members.
+        // Count a live peer as heard if no member has been heard yet. During a join, all of a peer's datagrams may
+        // arrive before it becomes a member, and so go unrecorded.
         if self.components.discovery.last_heard().is_none()
             && let Some(peer) = self.live_set.live_ids.iter().copied().find(|id| *id != self.id())
         {
@@ -38,8 +39,7 @@ impl Node {
         });
 
         match self.with_components(now, |components, cx, _| components.initial_sync.start_round_if_due(cx)) {
-            // A round first corrects our version numbers if they came from a clock that was far ahead of the peers'. It
-            // then asks about hosts that are not verified yet, and sends our digest.
+            // First correct our version numbers, if they came from a clock far ahead of the peers'.
             Some(SyncRoundAction::CompareDigests) => {
                 self.with_components(now, |components, cx, out| {
                     components.local_host.align_incarnation_with_peers(cx, out)
@@ -93,8 +93,8 @@ impl Node {
         }
 
         let responder = self.context(now).reply_destination(sender);
-        // Count this comparison as fruitless in advance, so that routine comparisons skip the peer for a while.
-        // `record_sync_response` undoes that if the peer sends new metadata.
+        // Make routine comparisons skip this peer for a while, in case it has nothing new. `record_sync_response`
+        // undoes that if it sends new metadata.
         if let Some(id) = sender.member {
             self.with_components(now, |components, cx, _| components.digest_sync.back_off(cx, id));
         }
@@ -134,7 +134,6 @@ impl Node {
         }
     }
 
-    /// Ends the initial sync and broadcasts the local metadata.
     fn end_initial_sync(&mut self, now: Timestamp) {
         self.components.initial_sync.finish(now);
         self.refresh_live_set(now);

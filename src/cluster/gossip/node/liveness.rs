@@ -1,13 +1,11 @@
-//! Raises, renews and drops suspicions, and passes signs of life to the failure detection components. The rest of
-//! `Node` calls these methods when a datagram arrives or a component returns an effect.
+//! Decides when this host tells the others that a peer has crashed. `Node` calls it when a datagram arrives or a probe
+//! fails.
 //!
-//! Hosts form a ring, ordered by id, and each is *watched* by its three successors. A watcher whose probes fail
-//! broadcasts a *suspicion*, which a live suspect *refutes* with a newer report. Only one suspicion per host is stored.
+//! Hosts form a ring, ordered by id, and each is *watched* by the next three. A watcher whose probes fail broadcasts a
+//! *suspicion*, and is then its *accuser*. A live suspect *refutes* the suspicion with a newer report.
 //!
-//! All hosts accept a suspicion from an *eligible* accuser: one of the suspect's six closest unsuspected successors, or
-//! any host if the suspect does not sign its records. A *signing successor* is one of those six, if both it and the
-//! suspect sign. A *non-neighbour* suspicion, from an ineligible accuser, is used only by hosts that can probe the
-//! suspect. A *stale* suspicion (for example, over four reports behind) may be a replay and is dropped on receipt.
+//! Only a *neighbour* of the suspect is believed by all hosts, which limits false accusations. The neighbours are the
+//! next six unsuspected hosts on the ring. If the suspect does not sign its records, every host counts as one.
 
 use super::Node;
 use crate::cluster::gossip::context::Effect;
@@ -18,8 +16,7 @@ use crate::cluster::gossip::validate::signatures::{
 use crate::model::{Age, Aged, Destination, Inquiry, Message, NodeId, Record, Timestamp};
 
 impl Node {
-    /// Raises a suspicion after a failed probe, unless `id` is already suspected by this host, or by one whose
-    /// suspicions all hosts accept.
+    /// Raises a suspicion of `id`, unless this host or a neighbour of `id` already suspects it.
     pub(super) fn raise_suspicion(&mut self, now: Timestamp, id: NodeId) {
         let cx = self.context(now);
         if !self.roster.suspected_by(id).is_some_and(|suspecting_host| {
@@ -29,7 +26,6 @@ impl Node {
         }
     }
 
-    /// Sends a suspicion to `id`, then broadcasts it.
     fn broadcast_suspicion(&mut self, now: Timestamp, id: NodeId) {
         let Some(host) = self.roster.get(id) else { return };
         if self.components.discovery.is_isolated() {
@@ -51,8 +47,8 @@ impl Node {
         self.with_components(now, |components, cx, _| components.suspicions.can_verify_suspicion(cx, id))
     }
 
-    /// Handles a stale or non-neighbour suspicion. If we watch `id`, probes it, suspects it immediately if its
-    /// heartbeat is overdue, and returns true.
+    /// Checks a doubtful suspicion, which comes from a non-neighbour or may be a replay. If we watch `id`, probes it
+    /// and returns true. If its heartbeat is already overdue, we suspect it at once.
     pub(super) fn probe_if_watched_neighbour(&mut self, now: Timestamp, id: NodeId) -> bool {
         match self
             .with_components(now, |components, cx, _| components.failure_detector.probe_suspected_neighbour(cx, id))
@@ -64,8 +60,8 @@ impl Node {
         true
     }
 
-    /// Drops the stored suspicion of `id` if it is another host's non-neighbour suspicion, to make room for a received
-    /// one.
+    /// Makes room for a received suspicion of `id`, because only one per host is stored. Drops the stored one if its
+    /// accuser is neither this host nor a neighbour of `id`.
     pub(super) fn drop_non_neighbour_suspicion(&mut self, now: Timestamp, id: NodeId) {
         let suspecting_host =
             self.roster.suspected_by(id).filter(|suspecting_host| *suspecting_host != self.components.local_host.id());
@@ -76,8 +72,8 @@ impl Node {
         }
     }
 
-    /// Lets an unrefuted suspicion of `id` take effect again. Hearing a suspect overrides the suspicion on this host,
-    /// so this moves `last_heard` back to when it was raised. It is called once the suspect has fallen silent.
+    /// Forgets that we heard `id` after an unrefuted suspicion was raised, so that the suspicion applies on this host
+    /// too. This is called once the suspect has fallen silent again.
     pub(super) fn rewind_last_heard_to_suspicion(&mut self, id: NodeId) {
         let Some(host) = self.roster.get_mut(id).filter(|host| host.has_unrefuted_suspicion()) else { return };
         let raised_at = host.suspicion.as_ref().map(|stored| stored.created_at);
@@ -139,7 +135,6 @@ impl Node {
         self.components.failure_detector.handle_refutation(now, id);
     }
 
-    /// Handles a received suspicion of `id`.
     pub(super) fn handle_received_suspicion(&mut self, now: Timestamp, id: NodeId) {
         self.with_components(now, |components, cx, out| {
             components.suspicions.handle_suspicion(cx, id, out);
@@ -154,9 +149,10 @@ impl Node {
         });
     }
 
-    /// Handles a newer record of a possibly suspected host. If the record does not refute the suspicion but makes it
-    /// stale, a close successor raises it again. If it refutes it, it is forwarded to the hosts that are waiting for
-    /// it.
+    /// Handles a newer record of a host that may be suspected. A refutation is forwarded to the hosts that wait for it.
+    ///
+    /// Peers reject a suspicion that is over four reports behind, as a possible replay. If delayed reports put an
+    /// unrefuted suspicion that far behind, a neighbour may raise it again.
     pub(super) fn reassess_suspicion(&mut self, now: Timestamp, id: NodeId) {
         if should_reissue_suspicion(&self.context(now), id)
             && self.components.suspicions.allow_stale_suspicion_renewal(now)
@@ -169,19 +165,16 @@ impl Node {
         });
     }
 
-    /// Records that `id` was alive at `alive_at`.
     pub(super) fn record_host_alive(&mut self, now: Timestamp, id: NodeId, alive_at: Timestamp) {
         self.with_components(now, |components, cx, out| {
             components.reachability.record_peer_alive(cx, id, alive_at, out)
         });
     }
 
-    /// Records that a report of `id` arrived indirectly.
     pub(super) fn record_relayed_report(&mut self, now: Timestamp, id: NodeId) {
         self.with_components(now, |components, cx, out| components.reachability.handle_relayed_report(cx, id, out));
     }
 
-    /// Records a response from `id`.
     pub(super) fn record_reply(&mut self, id: NodeId) {
         if self.components.reachability.record_reply(id) {
             self.live_set.invalidate();
@@ -196,13 +189,12 @@ impl Node {
         }
     }
 
-    /// Raises `accuser`'s suspicions again after its session has changed, if this host is a signing successor of the
-    /// suspect.
+    /// Raises `accuser`'s suspicions again in our own name, after its signing key has changed, as in a restart. A host
+    /// that missed one of them would reject the old signature as forged.
     ///
-    /// `accuser` signed them with the key of its previous session, so a host that missed one would reject it as forged.
-    /// A suspicion that has taken effect is renewed for any accuser. One that is still in its *grace period*, in which
-    /// the suspect stays available and can refute it, is renewed only if `accuser` is a signing successor too. A dead
-    /// host needs no suspicion.
+    /// Only a *signing successor* does this: a neighbour of the suspect, if both sign their records. A suspect stays
+    /// available for a short grace period, during which `accuser` must be a signing successor too. A dead host needs no
+    /// suspicion.
     pub(super) fn renew_suspicions_by(&mut self, now: Timestamp, accuser: NodeId) {
         let cx = self.context(now);
         let mut suspects = Vec::new();

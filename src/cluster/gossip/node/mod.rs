@@ -1,8 +1,11 @@
-//! The gossip node, which routes inputs, timers and messages to the protocol components.
+//! One host's part in gossip, by which hosts learn each other's metrics and notice crashes. `cluster::membership`
+//! passes in each message, timer and local change, and carries out the resulting actions.
 //!
-//! The components never call the node. `dispatch` runs them and applies the effects that they return. `intake` merges
-//! received records, and `verification` decides when a new host is trusted. `liveness` and `joining` connect the
-//! components for failure detection and joining. `membership` removes hosts, and `queries` answers the daemon's
+//! The node routes each input to its *components*, each of which runs one part of the protocol. They never call the
+//! node, but return effects, which `dispatch` applies.
+//!
+//! `intake` merges received records, and `verification` decides when a new host is trusted. `liveness` handles crashes,
+//! and `joining` fetches the first list of hosts. `membership` removes hosts, and `queries` answers the daemon's
 //! questions.
 
 mod dispatch;
@@ -93,7 +96,8 @@ impl Node {
             }
             NodeInput::Received { sender, queue_delay, message } => {
                 self.handle_message(now, &sender, queue_delay, message);
-                // Once the last live peer has announced its departure, silence does not count as isolation.
+                // A host that hears no peer considers itself cut off (*isolated*). Silence is expected, however, once
+                // the last live peer has announced its departure.
                 if let Some(member) = sender.member {
                     self.components.discovery.is_last_host = self.was_last_to_leave(now, member);
                 }
@@ -174,8 +178,8 @@ impl Node {
         out.append(&mut self.out);
     }
 
-    /// Notes a datagram with another key, network name or wire version. If it comes from a seed or an absent peer, this
-    /// host is not the last one running, so silence counts as isolation again.
+    /// Notes a datagram with another key, network name or wire version. If it comes from a seed or an absent peer, that
+    /// host is still running. Silence then counts as isolation, even if our last live peer has left.
     pub fn record_incompatible_sender(&mut self, source: IpAddr) {
         let NodeComponents { discovery, reconnector, .. } = &mut self.components;
         if discovery.is_last_host
@@ -185,8 +189,8 @@ impl Node {
         }
     }
 
-    /// Chooses the time of the next tick. Some timers may run early, within a window. If one has opened, the tick is
-    /// due now, which saves a wake-up.
+    /// Chooses the time of the next tick, normally the earliest deadline. Some timers may run before their deadline. If
+    /// one may run already, the tick is due now, which saves a wake-up.
     fn schedule_tick(&mut self, now: Timestamp) -> Timestamp {
         if self.components.tick_window_start() <= now {
             return now;
@@ -277,8 +281,8 @@ impl Node {
         }
 
         match message {
-            // Records to relay to our group, the hosts that share our first `bits` id bits. We relay only the sender's
-            // own records, and a report that refutes a suspicion that the sender raised.
+            // Records to relay to the hosts that share our first `bits` id bits. We relay only the sender's own
+            // records, and a report with which it withdraws its claim that a host has crashed.
             Message::Handover { bits, urgency, records } => {
                 let mut outcome = self.merge_records(now, sender, queue_delay, records);
                 self.with_components(now, |components, cx, _| {
@@ -369,6 +373,7 @@ impl Node {
                     });
                 }
             }
+            // The sender holds this version of our records, and ignores lower ones.
             Message::YourVersion { version } => {
                 self.with_components(now, |components, cx, out| {
                     components.local_host.handle_own_version_from_peer(cx, version, out)
@@ -385,7 +390,7 @@ impl Node {
         }
     }
 
-    /// Sends a small or latency-sensitive message without pacing.
+    /// Sends a small or urgent message at once, bypassing the outbox.
     fn send(&mut self, now: Timestamp, to: Destination, message: Message) {
         if let Message::CardHash { .. } = message
             && let Some(session) = self.session_of(&to)
@@ -405,7 +410,6 @@ impl Node {
         }
     }
 
-    /// Queues a large response in the outbox.
     fn queue_response(&mut self, now: Timestamp, to: Destination, records: Vec<Aged<Record>>) {
         self.components.outbox.push(now, Urgency::Urgent, to, Message::Found { records });
     }

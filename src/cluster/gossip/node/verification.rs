@@ -1,6 +1,7 @@
-//! Marks hosts as verified, after which they are listed and used as peers. A host is verified once it answers a
-//! handshake, or members at two other addresses (*confirming peers*) *vouch* for it. A member vouches by sending the
-//! host's records, or a hash that matches ours. A *digest* hashes the whole table, and a *bucket* one range of ids.
+//! Keeps invented hosts from being listed or used as peers. `Node` calls it with any evidence that a new host exists.
+//!
+//! A host is *verified* once it answers a handshake, or members at two other addresses (*confirming peers*) *vouch* for
+//! it. A member vouches by sending the host's records, or a hash which shows that it holds the same metadata.
 
 use std::net::IpAddr;
 
@@ -38,32 +39,31 @@ impl Node {
         }
     }
 
-    /// Marks `id` as verified by a handshake.
     pub(super) fn verify_by_handshake(&mut self, id: NodeId) {
         if self.roster.mark_verified(id) {
             self.handle_verified(id);
         }
     }
 
-    /// Starts to use a host that has just been verified, and passes its session to the session layer.
+    /// Starts to use a host that has just been verified.
     ///
-    /// Merging registers a session only if the metadata's version is new. A daemon that restarts within a second
-    /// publishes the same version with another session, which is therefore registered here.
+    /// Its session (its identity for encryption) may not be registered yet. Merging registers it only for a new
+    /// metadata version, and a daemon that restarts within a second reuses its version.
     fn handle_verified(&mut self, id: NodeId) {
         self.register_member_session(id);
         self.components.host_verifier.remove_host(id);
         self.live_set.invalidate();
     }
 
-    /// Treats a matching digest as vouching for every metadata record that it covered. Our digest covered the table up
-    /// to `compared_at`, so the match says nothing about a session that we first saw later.
+    /// Handles a peer's reply that our *digest*, the hash of our whole table, matches its own. The peer thereby vouches
+    /// for the hosts whose sessions we knew when we computed that digest.
     pub(super) fn confirm_hosts_in_digest(&mut self, now: Timestamp, sender: &Sender) {
         if let Some(compared_at) = self.components.host_verifier.take_digest_comparison(sender.session) {
             self.confirm_hosts_known_to_sender(now, sender, |_, first_seen| first_seen <= compared_at);
         }
     }
 
-    /// Treats matching buckets as vouching for their metadata records.
+    /// Lets the sender vouch for the hosts in each *bucket* (a range of ids) whose hash matches ours.
     pub(super) fn confirm_hosts_in_equal_buckets(
         &mut self,
         now: Timestamp,

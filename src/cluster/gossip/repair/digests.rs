@@ -1,14 +1,13 @@
-//! Fetches the metadata records that the broadcast missed (pull-based anti-entropy; Demers et al., PODC 1987). By
-//! default, a host starts a routine *comparison* with one peer every 5 s. A comparison has up to four steps:
+//! Fetches the metadata that the broadcast failed to deliver, so that every host eventually knows all others
+//! (anti-entropy; Demers et al., PODC 1987). By default, a host compares its table with one peer's every 5 s. The node
+//! calls this module for each step of such a *comparison*:
 //!
-//! - The requester sends a *digest*, one hash of all its metadata records (`CardHash`).
-//! - If the responder's digest differs, it returns the hashes of 64 id ranges, the *buckets* (`Buckets`).
-//! - The requester lists the versions that it holds in the differing buckets (`AskCards`).
-//! - The responder sends the records that the requester lacks (`Found`).
+//! 1. The requester sends a *digest*, one hash of all its metadata records (`CardHash`).
+//! 2. If the responder's digest differs, it returns the hashes of 64 id ranges, the *buckets* (`Buckets`).
+//! 3. The requester lists the versions that it holds in the differing buckets (`AskCards`).
+//! 4. The responder sends the records that the requester lacks (`Found`).
 //!
-//! `node` calls this module for each step. T is the report interval. The *initial sync* runs the same comparisons
-//! rapidly while a host joins. A host is *verified* once a handshake or two members have confirmed that it exists. A
-//! matching hash can be one such confirmation.
+//! A joining host runs comparisons rapidly, which is its *initial sync*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,10 +23,10 @@ use crate::cluster::gossip::context::{Effect, Effects, GossipContext};
 use crate::cluster::gossip::state::roster::Host;
 use crate::cluster::rate_limit::TokenBucket;
 
-/// Comparisons per T in the steady state.
+/// Comparisons per report interval in the steady state.
 const SYNCS_PER_INTERVAL: u32 = 4;
 
-/// Minimum period. Metadata records rarely diverge, however short T is.
+/// Minimum time between routine comparisons, since metadata rarely diverges.
 const SYNC_INTERVAL_MIN: Duration = Duration::from_secs(5);
 
 /// How long a routine comparison waits for another event to wake the process.
@@ -68,7 +67,6 @@ const SKIPPED_PEERS_MAX: usize = 8;
 /// Maximum backoff, in intervals, for a peer whose comparisons yield nothing.
 const BACKOFF_INTERVALS_MAX: u32 = 6;
 
-/// Size class of a metadata response.
 #[derive(Clone, Copy, Debug)]
 enum ResponseSize {
     Full,
@@ -102,7 +100,6 @@ pub(crate) struct DigestSync {
     small_response_rate_limit: TokenBucket,
     peer_suggestion_rate_limit: TokenBucket,
     rejected_hosts: BTreeMap<NodeId, Timestamp>,
-    /// Backoff of peers whose recent comparisons yielded nothing.
     backoffs: BTreeMap<NodeId, PeerBackoff>,
 }
 
@@ -115,7 +112,6 @@ struct PeerBackoff {
 /// A request for the metadata records in an id range.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MetadataRequest<'a> {
-    /// Destination of the response.
     pub requester: Destination,
     /// The requester's id, if it is a known member. Its own metadata is not offered as a record that it lacks.
     pub member: Option<NodeId>,
@@ -156,21 +152,19 @@ fn metadata_digest(id: NodeId, (version, session): (Version, u64)) -> u64 {
     splitmix64_finalise(hash ^ session)
 }
 
-/// Whether `id` is in one of these buckets.
 pub(crate) fn is_in_buckets(id: NodeId, buckets: &[usize]) -> bool {
     buckets.contains(&bucket_index(id))
 }
 
-/// Which metadata records are compared.
+/// Which hosts a hash covers. A host is *verified* once a handshake or two members have confirmed that it exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum DigestScope {
-    /// The requester's side: all metadata records, so that a match confirms our unverified hosts.
+    /// All hosts. A requester includes its unverified ones, so that a peer with the same hash confirms them.
     AllStored,
-    /// The responder's side: the metadata records of verified hosts and of the requester.
+    /// Verified hosts, and the requester if one is given. A responder uses this scope.
     VerifiedAndRequester(Option<NodeId>),
 }
 
-/// Whether a host's metadata is included in digests.
 pub(crate) fn is_in_digest(cx: &GossipContext, id: NodeId, host: &Host) -> bool {
     host.metadata.is_some()
         && !host.is_suspected()
@@ -219,7 +213,6 @@ pub(crate) fn needs_full_resync(differing: &[usize]) -> bool {
     differing.len() > Message::BUCKETS / FULL_RESYNC_BUCKET_DIVISOR
 }
 
-/// Responds to a peer's digest.
 pub(crate) fn handle_digest(
     cx: &GossipContext,
     sender: &Sender,
@@ -277,7 +270,6 @@ impl DigestSync {
         self.fast_sync_until = now.after(FAST_SYNC_DURATION);
     }
 
-    /// Drops the state of a host that was removed from the table.
     pub fn remove_host(&mut self, id: NodeId) {
         self.backoffs.remove(&id);
     }
@@ -509,12 +501,10 @@ impl DigestSync {
     }
 }
 
-/// Combines the bucket hashes into one digest.
 fn combine_hashes(buckets: &[u64]) -> u64 {
     buckets.iter().fold(0, |sum, hash| sum.wrapping_mul(31).wrapping_add(*hash))
 }
 
-/// Truncates each bucket hash to 32 bits.
 fn truncate_hashes(buckets: &[u64]) -> Vec<u32> {
     buckets.iter().map(|hash| (hash >> 32) as u32).collect()
 }

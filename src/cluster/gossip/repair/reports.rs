@@ -1,6 +1,8 @@
-//! Pull-based repair of overdue reports and missing metadata records (Demers et al., PODC 1987). Each host publishes a
-//! report once per interval T. If the latest is older than 1.35 T, we request a newer one from some peer. Nothing is
-//! sent unless records were lost.
+//! Asks peers for the reports and metadata that the broadcast failed to deliver (Demers et al., PODC 1987). The node's
+//! tick scans the table for them, and sends nothing unless records were lost.
+//!
+//! Each host publishes a report of its metrics once per interval T. If the latest is older than 1.35 T, it is
+//! *overdue*, and we request a newer one from some peer.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -43,7 +45,6 @@ const CONSECUTIVE_MISS_THRESHOLD: u8 = 3;
 /// Maximum hosts with a recent metadata request. Any others are fake or will arrive by digest sync.
 const TRACKED_REQUESTS_MAX: usize = 16_384;
 
-/// Backoff state of the requests for one metadata record.
 #[derive(Clone, Copy, Debug)]
 struct MetadataBackoff {
     last_request_at: Timestamp,
@@ -59,13 +60,11 @@ struct MissedReport {
     was_requested_from_origin: bool,
 }
 
-/// State of report repair.
 #[derive(Clone, Debug)]
 pub(crate) struct ReportRepair {
     peer_order: PeerOrder,
     tick_window_start: Timestamp,
     deadline: Timestamp,
-    /// Recent metadata requests.
     metadata_request_backoffs: BTreeMap<NodeId, MetadataBackoff>,
     /// Hosts whose last report was missed.
     missed_reports: BTreeMap<NodeId, MissedReport>,
@@ -82,19 +81,17 @@ impl ReportRepair {
         }
     }
 
-    /// The earliest time of the next scan for overdue records, about T/12 after the last. From then on, the scan runs
-    /// in any tick, even one that another timer has caused.
+    /// The earliest time of the next scan, about T/12 after the last. From then on, any tick runs the scan.
     pub fn tick_window_start(&self) -> Timestamp {
         self.tick_window_start
     }
 
-    /// The time at which the daemon must wake up for a scan, if no other tick has run it. It is later than
-    /// `tick_window_start` while no record can be overdue, which saves an idle daemon those wake-ups.
+    /// The latest time of the next scan, at which the daemon must wake up. It is postponed while no record can be
+    /// overdue, so that an idle daemon wakes less often.
     pub fn deadline(&self) -> Timestamp {
         self.deadline
     }
 
-    /// Drops the state of a host that was removed from the table.
     pub fn remove_host(&mut self, id: NodeId) {
         self.metadata_request_backoffs.remove(&id);
         self.missed_reports.remove(&id);
@@ -141,8 +138,8 @@ impl ReportRepair {
         let delay = rng.jitter(cx.settings.interval / SCANS_PER_INTERVAL, 5);
         let next_overdue_at = next_overdue_at(cx);
         self.tick_window_start = cx.now.after(delay);
-        // Wake up half a scan period (`delay`) after the next report becomes overdue, but not before the window opens.
-        // A scan in every period would on average notice the report just as late: by 0.8 s if T is 20 s.
+        // Wake up half a scan period (`delay`) after the next report becomes overdue. Scanning in every period would on
+        // average notice the report just as late: by 0.8 s if T is 20 s.
         self.deadline = next_overdue_at.after(delay / 2).max(self.tick_window_start);
         self.metadata_request_backoffs
             .retain(|_, backoff| cx.now.since(backoff.last_request_at) <= BACKOFF_RESET_DELAY);
@@ -172,15 +169,16 @@ impl ReportRepair {
         }
     }
 
-    /// Removes from `overdue_versions` one host whose reports are repeatedly missed, to be asked directly.
+    /// Finds a host of which three or more reports in a row were missed, and removes it from `overdue_versions`. The
+    /// caller asks that host directly, at most once per missed report.
     fn take_repeatedly_missed_host(
         &mut self,
         cx: &GossipContext,
         overdue_versions: &mut Vec<KnownVersion>,
         peer_selector: &PeerSelector,
     ) -> Option<KnownVersion> {
-        // Misses are consecutive while the stored report is at most one version ahead of the last miss, as after a
-        // repair. A later version means that a report arrived in time.
+        // Forget a host's misses once a report arrives in time. If we held version 5 at the last miss, version 6 is
+        // taken for the repair, but version 7 ends the series.
         self.missed_reports.retain(|id, missed_report| {
             let stored = cx.roster.get(*id).map(Host::version);
             stored == Some(missed_report.version) || stored == missed_report.version.next()

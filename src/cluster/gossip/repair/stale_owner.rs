@@ -1,6 +1,6 @@
-//! Notifies a host that it sent one of its own records with an outdated version, as after a restart with its clock set
-//! back. The host then starts a higher *incarnation*, the leading part of a version, so that peers accept its records
-//! again.
+//! Tells a host that peers ignore its records because their versions are too low, as after a restart with its clock set
+//! back. The host then continues with higher versions. The node calls this when a host's own record loses to the stored
+//! one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,17 +17,16 @@ const STALE_RECORD_NOTICE_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum hosts notified per second. More would be fake.
 const NOTIFIED_HOSTS_MAX: usize = 1_024;
 
-/// When each host was last notified.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StaleRecordNotifier {
     notified_at: BTreeMap<NodeId, Timestamp>,
 }
 
 impl StaleRecordNotifier {
-    /// Tells the owner of `record_ref`, at most once a second, to supersede `version`.
+    /// Tells the host that sent `record_ref` to use a version above `version`.
     ///
-    /// If the owner sent version 5 and we store 7, `version` is 7. If it sent different content as version 7, `version`
-    /// is 8, because a host ignores a `YourVersion` that is not above its own.
+    /// `version` is normally the stored version. If the host sent different content under the stored version 7,
+    /// `version` is 8, because a host ignores a notice that is not above its own version.
     pub fn notify_record_owner(
         &mut self,
         cx: &GossipContext,
@@ -50,12 +49,12 @@ impl StaleRecordNotifier {
         }
         self.notified_at.insert(record_ref.id, cx.now);
 
-        // Answer metadata with our stored metadata if that is what outdates it. `YourVersion` would not work, because
-        // the owner compares it with its report version, which is counted separately. `next` allows for the case
-        // of different content.
+        // If metadata has lost to our stored metadata, send the stored record as the notice. The host would compare
+        // `YourVersion` with its report version, which is counted separately. `next` covers the 8 in the example above.
         let is_metadata_conflict =
             record_ref.is_metadata() && version <= host.metadata_version().next().unwrap_or(Version::MAX);
         // Reply to the address and session that sent the record, because the stored metadata may be outdated or forged.
+        // `reply_destination` uses the stored address only if the sender has the stored session.
         let destination = Destination::Stranger { address: sender.address, session: sender.session };
         let destination = if sender.member == Some(record_ref.id) { cx.reply_destination(sender) } else { destination };
         if is_metadata_conflict {

@@ -1,5 +1,6 @@
-//! A cached summary of the table: the live hosts sorted by id (ring order), the size of the broadcast groups and the
-//! median report interval. A refresh also detects state changes and expired entries.
+//! Caches which hosts are live, so that gossip need not scan the host table for every message. The node refreshes the
+//! cache periodically and after changes. A refresh also finds the state changes to log, and the expired hosts to
+//! remove.
 
 use std::time::Duration;
 
@@ -90,7 +91,6 @@ impl LiveSet {
         self.deadline
     }
 
-    /// The age thresholds for `host`.
     pub fn expiry_thresholds(&self, host: &Host) -> ExpiryThresholds {
         ExpiryThresholds { interval: host.interval().max(self.median_interval) }
     }
@@ -104,7 +104,7 @@ impl LiveSet {
         self.live_ids.binary_search(&id).is_ok()
     }
 
-    /// Computes the next live set from the table. An isolated node expires no entries.
+    /// Computes the next live set. A node that hears no peer (`is_isolated`) expires no hosts.
     pub fn compute_next_live_set(
         &self,
         now: Timestamp,
@@ -140,7 +140,7 @@ impl LiveSet {
             let state = self.state_of(now, host, id == local_id);
             *counter_for_state(&mut live_set.counts, state) += 1;
 
-            // A suspicion takes effect after a grace period, in which the host can refute it, and is logged
+            // A host that is accused of having crashed becomes suspect after a grace period, and is logged
             // `SUSPICION_LOG_DELAY` later. Schedule a refresh for whichever of these times comes next.
             let grace_deadlines =
                 host.suspicion_grace_end().into_iter().flat_map(|end| [end, end.after(SUSPICION_LOG_DELAY)]);
@@ -204,7 +204,6 @@ fn counter_for_state(counts: &mut StateCounts, state: HostState) -> &mut u32 {
     }
 }
 
-/// The event for a transition from `logged_state` to `state`.
 fn transition_event(
     metadata: &HostMetadata,
     logged_state: Option<HostState>,

@@ -1,12 +1,11 @@
-//! The membership table and its merge function.
+//! The table of all known hosts, into which the node merges each record that passes its checks. The stored records do
+//! not depend on the order of arrival or on duplicates, so all hosts converge.
 //!
-//! A host's entry has one slot for each kind of record: its metadata, its latest report of metrics, its departure, and
-//! a peer's *suspicion* that it has crashed. A version is an incarnation, initially the Unix time at startup, and a
-//! sequence number.
+//! A host's entry holds one record of each kind: its metadata, its report of metrics, its departure, and a *suspicion*,
+//! in which a peer (the *accuser*) claims that it has crashed.
 //!
-//! In each slot the higher version wins, and equal versions keep the greater age and the content that sorts first.
-//! Among suspicions, the latest wins. Reordering and duplication therefore have no effect. Records pass
-//! `validate::admission` first.
+//! The record with the higher version wins, except that among suspicions the latest wins. A version is an
+//! *incarnation*, initially the Unix time at startup, and a sequence number.
 
 use std::borrow::BorrowMut;
 use std::collections::BTreeSet;
@@ -52,7 +51,6 @@ enum VerificationState {
     Verified,
 }
 
-/// The table entry of one host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Host {
     pub metadata: Option<StoredRecord<Arc<HostMetadata>>>,
@@ -67,7 +65,8 @@ pub(crate) struct Host {
     pub suspicion: Option<Box<StoredRecord<Suspicion>>>,
     /// Arrival time of the suspicion, which starts the grace period.
     pub suspicion_received_at: Timestamp,
-    /// The latest stored version that an accuser also knew. That report is no refutation, whatever age it claims.
+    /// The version of a stored report that an accuser already knew. That report cannot refute the suspicion, however
+    /// young it claims to be.
     suspected_version: Option<Version>,
     /// When the host's current session was first seen.
     session_first_seen: Timestamp,
@@ -86,12 +85,9 @@ struct MetadataCache {
     session: u64,
 }
 
-/// The result of merging a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MergeResult {
-    /// The record is new.
     New,
-    /// The record was already known.
     AlreadyKnown,
     /// This newer version is stored.
     Outdated(Version),
@@ -141,9 +137,11 @@ impl Host {
         (self.metadata_cache.version, self.metadata_cache.session)
     }
 
-    /// Detects an inflated age, which could expire a live host. A later report of the same incarnation cannot predate
-    /// the stored one. A copy of the stored one may be somewhat older, but not so old that it would have been late when
-    /// the first copy arrived.
+    /// Whether a received report claims an impossible age, which could make a live host look dead. That is so if it
+    /// claims to predate the stored report, and either:
+    ///
+    /// - it follows that report in the same incarnation, or
+    /// - it is a copy of that report, so old that it would have been late when the first copy arrived.
     pub fn is_report_implausibly_old(&self, created_at: Timestamp, report: &Report, expiry: ExpiryThresholds) -> bool {
         let Some((stored, received_at)) = self.report.as_ref().zip(self.report_received_at) else { return false };
         let is_later_report =
@@ -181,9 +179,10 @@ impl Host {
         })
     }
 
-    /// Whether a suspicion is stored that no record of the host refutes. A record refutes it if it was created later,
-    /// or within `SUSPICION_TIME_TOLERANCE` before: for a suspicion raised at 10 s, a report from 9.8 s does and one
-    /// from 9.6 s does not. A report that the accuser already knew never does.
+    /// Whether a suspicion is stored that no record of the host refutes.
+    ///
+    /// A record refutes it if it was created later, or less than 0.3 s earlier. For a suspicion raised at 10 s, a
+    /// report from 9.8 s does, and one from 9.6 s does not. A report that the accuser already knew never does.
     pub fn has_unrefuted_suspicion(&self) -> bool {
         let is_unrefuted = |stored: &StoredRecord<Suspicion>| {
             // The accuser knew the latest report, and no metadata of a later incarnation has arrived since.
@@ -197,13 +196,13 @@ impl Host {
         self.suspicion.as_deref().is_some_and(is_unrefuted)
     }
 
-    /// Whether an unrefuted suspicion is active locally: we have not heard the host directly since it was raised.
+    /// Whether a suspicion is *active*: it is unrefuted, and we have not heard the host directly since it was raised.
     pub fn is_suspected(&self) -> bool {
         self.has_unrefuted_suspicion()
             && self.suspicion.as_ref().is_some_and(|stored| self.last_heard <= Some(stored.created_at))
     }
 
-    /// When the active suspicion takes effect.
+    /// When the active suspicion takes effect, which makes the host's state `Suspect`.
     pub fn suspicion_grace_end(&self) -> Option<Timestamp> {
         self.is_suspected().then(|| self.suspicion_received_at.after(SUSPICION_GRACE_PERIOD))
     }
@@ -225,9 +224,10 @@ impl Host {
         }
     }
 
-    /// When the entry is removed: `tombstone_lifetime` after its newest record, or only `dead_age` after it if the host
-    /// has no metadata. A report counts as at most `dead_age` old on arrival, so that a false age cannot remove a host
-    /// with metadata at once.
+    /// When the entry is removed: `tombstone_lifetime` after its newest record, or `dead_age` if it has no metadata.
+    ///
+    /// A report counts as at most `dead_age` old on arrival, so that a false age cannot remove a host with metadata at
+    /// once.
     pub fn expires_at(&self, expiry: ExpiryThresholds) -> Timestamp {
         let departed_at = self.departure.as_ref().map(|stored| stored.created_at);
         let received_at = self.report_received_at.map(|received_at| received_at.before(expiry.dead_age()));
@@ -247,8 +247,8 @@ impl Host {
 
     fn merge(&mut self, now: Timestamp, created_at: Timestamp, record: Record) -> MergeResult {
         match record {
-            // Slots merge independently so that arrival order is irrelevant. Versions decide whether a departure
-            // supersedes the rest.
+            // Each kind of record is merged on its own, so that arrival order is irrelevant. Versions decide whether a
+            // departure supersedes the rest.
             Record::Report(report) => {
                 let departure_version = self.departure.as_ref().map(|stored| stored.record.version);
                 let result_if_outdated = departure_version
@@ -289,13 +289,12 @@ impl Host {
         let already_suspected = self.is_suspected();
         let is_repeated_suspicion =
             self.suspicion.as_ref().is_some_and(|stored| stored.record.version == suspicion.version);
-        // The accuser already knew our latest report, so that report cannot refute the suspicion.
         if suspicion.version >= self.version() {
             self.suspected_version = Some(self.version());
         }
 
-        // The latest suspicion wins, and content breaks ties. An older one is not stored, but can still be news: if its
-        // accuser knew our latest report, that report has just stopped refuting the stored suspicion.
+        // The latest suspicion wins, and content breaks ties. An older one is news only if it has just made the stored
+        // one active, by setting `suspected_version` above.
         let is_newer =
             self.suspicion.as_ref().is_none_or(|stored| (created_at, &suspicion) > (stored.created_at, &stored.record));
         if is_newer {
@@ -304,8 +303,8 @@ impl Host {
             return MergeResult::AlreadyKnown;
         }
 
-        // Start the grace period, unless the host was already suspected. An inactive suspicion can become active later,
-        // so it starts the period too, unless it names the same version as the previous one.
+        // Start the grace period, unless the host was already suspected. Start it for an inactive suspicion too, which
+        // may become active later, unless it names the same version as the previous one.
         if !already_suspected && (self.is_suspected() || !is_repeated_suspicion) {
             self.suspicion_received_at = now;
         }
@@ -335,7 +334,8 @@ impl Host {
     }
 }
 
-/// Merges `record` into one slot, by the rule at the top of this file.
+/// Keeps the record with the higher version. For equal versions, keeps the greater age and the content that sorts
+/// first.
 fn merge_stored_record<R: Ord>(
     slot: &mut Option<impl BorrowMut<StoredRecord<R>> + From<StoredRecord<R>>>,
     created_at: Timestamp,
@@ -395,13 +395,12 @@ impl Roster {
         SessionId::new(self.get(id)?.metadata_cache.session)
     }
 
-    /// The locally active suspicion of `id`.
     pub fn active_suspicion(&self, id: NodeId) -> Option<&Suspicion> {
         let host = self.get(id).filter(|host| host.is_suspected())?;
         host.suspicion.as_ref().map(|stored| &stored.record)
     }
 
-    /// The host that raised the locally active suspicion of `id`.
+    /// The accuser in the active suspicion of `id`.
     pub fn suspected_by(&self, id: NodeId) -> Option<NodeId> {
         self.active_suspicion(id).map(|suspicion| suspicion.by)
     }
@@ -416,7 +415,6 @@ impl Roster {
         self.hosts.iter_from(from).take_while(move |(id, _)| *id <= to)
     }
 
-    /// Updates the local host's entry.
     pub fn update_local_host(&mut self, id: NodeId, update: impl FnOnce(&mut Host)) {
         let host = self.hosts.get_or_insert_with(id, Host::default);
         host.verification = VerificationState::Verified;
@@ -464,18 +462,15 @@ impl Roster {
         self.hosts.len()
     }
 
-    /// The hosts that are known at `address`.
     pub fn hosts_at_address(&self, address: IpAddr) -> impl Iterator<Item = NodeId> {
         let entries = self.by_address.range((address, NodeId::from_u64(0))..);
         entries.take_while(move |(entry_address, _)| *entry_address == address).map(|(_, id)| *id)
     }
 
-    /// Whether `address` has reached its host limit.
     pub fn is_address_at_host_limit(&self, address: IpAddr) -> bool {
         self.hosts_at_address(address).count() >= HOSTS_PER_ADDRESS_MAX
     }
 
-    /// Merges one record created at `created_at`.
     pub fn merge(&mut self, now: Timestamp, created_at: Timestamp, record: Record) -> MergeResult {
         let id = record.id();
         let host = self.hosts.get_or_insert_with(id, Host::default);

@@ -1,14 +1,14 @@
-//! Finds out which daemon runs at an address, so that forged metadata cannot replace a live host. Any holder of the
-//! cluster key can spoof a source address, so only a round trip is evidence. We send a *hello*, and the reply, a
-//! *welcome*, names the *session* (one run of a daemon) at that address.
+//! Keeps forged metadata from replacing a live host. Any holder of the cluster key can spoof a source address, so we
+//! ask which daemon really runs there. We send a *hello*, and the reply, a *welcome*, names a *session* (one run of a
+//! daemon).
 //!
-//! The node calls `defer_if_metadata_conflicts` before it merges a metadata record. Suppose that a record gives the
-//! live host lab3 a new session. The record is held while up to three hellos go to its address, 150 ms apart.
+//! The node consults this module before it merges metadata. Suppose that a record gives the live host lab3 a new
+//! session. The record is held while up to three hellos go to its address.
 //!
-//! - If the new session answers, lab3 has restarted. The record is released, and the node merges it.
-//! - If another session answers, the record is dropped. The hosts next to lab3 in id order (its *ring neighbours*)
-//!   also *echo* it: they send it to the responder, so that lab3 can supersede a forgery with a higher version.
-//! - If nothing answers, the record is released too, but its address remains unproven.
+//! - If the new session answers, lab3 has restarted. The record is *released* to the node, which merges it.
+//! - If another session answers, the record is dropped.
+//! - If nothing answers, nothing contradicts the record, so it is released too. The host is then *unverified*, and is
+//!   not listed until it answers or two members vouch for it.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -33,10 +33,10 @@ const VALIDATIONS_MAX: usize = 4_096;
 /// Above this many validations no further metadata records are held, which bounds memory.
 const PENDING_METADATA_MAX: usize = 1_024;
 
-/// Only this many hosts on each side of the owner, in id order, echo a metadata record that came from a third party.
+/// To *echo* metadata is to send it to the host that it describes, which supersedes it if it is forged. Metadata from a
+/// third party is echoed only by that host's *ring neighbours*: this many hosts on each side of it in id order.
 const ECHOING_NEIGHBOURS_PER_SIDE: usize = 3;
 
-/// Pending validations and cached results.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AddressValidator {
     validations: BTreeMap<SocketAddr, AddressValidation>,
@@ -51,9 +51,8 @@ struct AddressValidation {
     result: Option<ValidationResult>,
     /// Revalidate when the result expires, since the host may have restarted.
     needs_revalidation: bool,
-    /// The metadata awaiting the result.
     metadata: Option<StoredRecord<Box<HostMetadata>>>,
-    /// The report that accompanied it.
+    /// The report that accompanied `metadata`.
     report: Option<StoredRecord<Report>>,
     /// The first two members that passed on the metadata. If the address times out, they vouch for the host instead.
     /// After a welcome, they are not needed.
@@ -69,7 +68,6 @@ pub(crate) struct ValidatedMetadata {
     pub confirming_peers: [Option<IpAddr>; 2],
 }
 
-/// The result of a validation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ValidationResult {
     Responded(SessionId),
@@ -81,16 +79,16 @@ impl AddressValidator {
         self.deadline
     }
 
-    /// Whether a metadata record of `id` is awaiting validation.
     pub fn has_pending_metadata(&self, id: NodeId) -> bool {
         self.validations
             .values()
             .any(|validation| validation.metadata.as_ref().is_some_and(|metadata| metadata.record.id == id))
     }
 
-    /// Whether `metadata` must not be merged yet. It conflicts if it gives an available host a new session in an equal
-    /// or higher version, or adds a host at an occupied socket or at an IP address that has its maximum of hosts. A
-    /// conflicting record is held while its address is validated.
+    /// Whether `metadata` must not be merged yet. It is held while its address is validated if it would:
+    ///
+    /// - give an available host a new session, in an equal or higher version, or
+    /// - add a host at an occupied socket, or at an IP address that has its maximum of hosts.
     pub fn defer_if_metadata_conflicts(
         &mut self,
         cx: &GossipContext,
@@ -349,20 +347,18 @@ fn is_available(cx: &GossipContext, id: NodeId) -> bool {
     cx.roster.get(id).is_some_and(|host| cx.state_of(id, host).is_available())
 }
 
-/// Echoes the stored metadata record to its owner, which supersedes it if it is forged.
 pub(crate) fn echo_metadata_to_owner(cx: &GossipContext, id: NodeId, destination: Destination, out: &mut Effects) {
     let metadata = cx.roster.metadata_of(cx.now, id);
     out.extend(metadata.map(|metadata| Effect::Send(destination, Message::Bundle { records: vec![metadata] })));
 }
 
-/// Echoes a metadata record received from a third party if we are its owner's ring neighbour.
 pub(crate) fn echo_metadata_if_neighbour(cx: &GossipContext, id: NodeId, out: &mut Effects) {
     if should_echo_metadata_of(cx, id) {
         echo_metadata_to_owner(cx, id, Destination::Member(id), out);
     }
 }
 
-/// Whether we are responsible for echoing metadata records to `id`.
+/// Whether we are a ring neighbour of `id`, and have finished joining.
 fn should_echo_metadata_of(cx: &GossipContext, id: NodeId) -> bool {
     let ring = &cx.live_set.responsive_ids;
     let (Ok(index), Ok(local_index)) = (ring.binary_search(&id), ring.binary_search(&cx.local_id)) else {

@@ -1,4 +1,5 @@
-//! Admission checks on received records: age, table limits, addresses and `valid_ips`.
+//! Decides whether a received record may enter the host table. The node asks before it checks who wrote the record.
+//! These rules keep out long-dead hosts, forbidden addresses and more hosts than the table may hold.
 
 use std::net::IpAddr;
 
@@ -7,10 +8,8 @@ use crate::model::{HostMetadata, Record, Sender, Timestamp, is_advertisable};
 use crate::cluster::gossip::context::GossipContext;
 use crate::cluster::gossip::state::expiry::ExpiryThresholds;
 
-/// The admission decision for a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AdmissionDecision {
-    /// Accept it.
     Granted,
     /// Drop it. A newer one may be accepted.
     Denied,
@@ -31,13 +30,13 @@ pub(crate) fn check_admission(
 ) -> AdmissionDecision {
     let host = cx.roster.get(record.id());
     let expiry = cx.expiry_thresholds_of(record.id());
-    // `is_live` depends only on the age of our stored records, so a suspected host can be live.
+    // A host counts as live while our records of it are recent, even if it is suspected of having crashed.
     let is_live = host.is_some_and(|host| {
         host.newest_record_at().is_some_and(|created_at| cx.now.since(created_at) <= expiry.dead_age())
     });
     let time_since_alive = cx.now.since(last_alive_time);
-    // Incarnations start as the Unix time. One that is over a year ahead is refused if our clock is set, so that a host
-    // can always supersede a forged record of itself.
+    // A version starts with an *incarnation*, initially the Unix time. Refuse one that is over a year ahead, so that a
+    // host can always supersede a forged record of itself. An unset clock imposes no limit.
     if record.version().incarnation > cx.clock.max_incarnation(cx.now) {
         return AdmissionDecision::Denied;
     }
@@ -48,7 +47,7 @@ pub(crate) fn check_admission(
                 return AdmissionDecision::RejectedUntil(cx.now.after(expiry.dead_age()));
             }
 
-            // The host's interval may be longer than the known ones.
+            // The host may report less often than we assume, so allow for the interval that it advertises.
             let advertised_expiry = ExpiryThresholds { interval: metadata.interval().max(expiry.interval) };
             let is_known_incarnation =
                 host.is_some_and(|host| metadata.version.incarnation <= host.version().incarnation);

@@ -1,11 +1,12 @@
-//! Verification of new hosts. A host is verified once it answers a handshake, or members at two other addresses *vouch*
-//! for it (confirm it) by sending its records or a matching digest of their tables. A holder of the cluster key can
-//! invent hosts, but can respond only at its own addresses.
+//! Checks that a new host exists, because any holder of the cluster key can invent hosts. The node stores an
+//! *unverified* host, but does not list it, relay its records or use it as a peer.
 //!
-//! An unverified host is stored but not listed, relayed or used as a peer. A large cluster avoids all-to-all
-//! handshakes, because two vouchers are usually at hand. A new metadata record arrives through two relays. A joining
-//! host handshakes with two [`contacts`] in each other *group* (the hosts that share an id prefix), and they vouch for
-//! the rest of it.
+//! A host is verified once it answers a handshake, or members at two other addresses *vouch* for it (confirm it). A
+//! member vouches by sending the host's records, or a *digest* (a hash of its table) that matches ours.
+//!
+//! Vouching spares a large cluster from handshakes between all pairs. New metadata arrives through two relays, which
+//! both vouch. A joining host handshakes with two [`contacts`] in each other *group* (the hosts that share an id
+//! prefix), and they vouch for the rest of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -22,9 +23,8 @@ use crate::cluster::rate_limit::TokenBucket;
 /// How long to wait for a second voucher before a handshake. This exceeds the relays' batching delay.
 const SECOND_CONFIRMATION_WAIT: Duration = Duration::from_secs(1);
 
-/// Rate limit for handshakes with indirectly reported hosts. The burst is half the kernel's neighbour table and exceeds
-/// the contacts needed among 10,000 hosts. A host that contacts us directly is exempt, since it has already sent more
-/// than a hello.
+/// Rate limit for handshakes. The burst is half the kernel's neighbour table, and exceeds the contacts needed among
+/// 10,000 hosts. A host that contacts us directly is exempt, because our request is smaller than what it sent.
 const HANDSHAKE_BURST_MAX: u32 = 512;
 const HANDSHAKE_REFILL_INTERVAL: Duration = Duration::from_millis(15);
 
@@ -50,7 +50,6 @@ const CONFIRMATION_QUOTA_PERIOD: Duration = Duration::from_secs(60);
 /// Expired quotas are dropped once this many members have a quota.
 const QUOTA_CLEANUP_THRESHOLD: usize = 256;
 
-/// Maximum remembered digest comparisons.
 const DIGEST_COMPARISONS_MAX: usize = 256;
 
 /// Schedules the handshakes with unverified hosts, and limits vouching. The roster counts the vouchers.
@@ -69,7 +68,6 @@ pub(crate) struct HostVerifier {
     confirmation_quotas: BTreeMap<IpAddr, (Timestamp, usize)>,
 }
 
-/// Timers of one unverified host.
 #[derive(Clone, Copy, Debug)]
 struct VerificationTimers {
     next_step_at: Timestamp,
@@ -241,7 +239,6 @@ impl HostVerifier {
         is_allowed
     }
 
-    /// Whether no host awaits verification.
     pub fn is_empty(&self) -> bool {
         self.unverified.is_empty()
     }
@@ -251,7 +248,6 @@ impl HostVerifier {
         self.hosts_by_deadline.first().map(|(_, id)| *id)
     }
 
-    /// Records that our digest was sent to `session`.
     pub fn record_digest_comparison(&mut self, now: Timestamp, session: SessionId) {
         if self.digest_times_by_session.len() >= DIGEST_COMPARISONS_MAX {
             self.digest_times_by_session.clear();

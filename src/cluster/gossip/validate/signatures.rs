@@ -1,13 +1,11 @@
-//! Record authentication, which stops members from forging each other's metadata records, reports, departures and
-//! suspicions. A *suspicion* is the claim of an *accuser* that a host has crashed. It normally comes from one of the
-//! three hosts that follow the suspect in id order (its ring successors), which watch it.
+//! Checks who wrote a record, so that members cannot forge each other's. The node calls this before it merges a record.
+//! A record's *owner* is the host that it describes.
 //!
-//! The node calls this before it merges a record. Metadata is signed with a key that it carries itself; the modules
-//! `address` and `corroboration` check whose key that is. The metadata also holds the start of a hash chain.
-//!
-//! Each report reveals the chain's next link, and has a MAC keyed by the link after that. Report 8 therefore shows
-//! whether a relay altered report 7. A relay that already has report 8 can forge that MAC, and is caught only if the
-//! owner's own copy arrives.
+//! - Metadata is signed by its owner, and includes the public key. Other modules check that the key is that host's.
+//! - A report of metrics reveals the next *link* of a hash chain that starts in the metadata. Only the owner can
+//!   produce that link, but every host can check it. A departure reveals the last link.
+//! - A *suspicion*, the claim that a host has crashed, is signed by its *accuser*. That is normally a *watcher*: one of
+//!   the next three hosts in id order (the suspect's *ring successors*).
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -36,13 +34,11 @@ const HASH_BUDGET_REFILL_INTERVAL: Duration = Duration::from_micros(10);
 /// The cost of a signature check, in hashes.
 const TOKENS_PER_SIGNATURE_CHECK: u32 = 300;
 
-/// Maximum number of rate-limited members.
 const RATE_LIMITED_MEMBERS_MAX: usize = 16_384;
 
 /// The most by which rounding can make a copy of a suspicion look younger.
 const AGE_ROUNDING_ERROR_MAX: Duration = Duration::from_millis(500);
 
-/// Verifies records and tracks each peer's hash chain.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RecordVerifier {
     hash_chains: IdMap<HashChainState>,
@@ -76,7 +72,6 @@ impl RecordSource<'_> {
     }
 }
 
-/// The result of authenticating a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Authenticity {
     /// Authentic. `forger` is set if it shows that the previous report was altered.
@@ -98,7 +93,6 @@ pub(crate) enum Authenticity {
 const GENUINE: Authenticity = Authenticity::Genuine { forger: None };
 
 impl RecordVerifier {
-    /// Drops the state of a host that was removed from the table.
     pub fn remove_host(&mut self, id: NodeId) {
         self.hash_chains.remove(id);
     }
@@ -140,9 +134,11 @@ impl RecordVerifier {
         }
     }
 
-    /// A report's link must belong to its host's chain: of that link and the last known one, the newer must hash to the
-    /// older. If link 7 is known, the link of report 10 is hashed three times. That also yields link 8, which keys the
-    /// MAC of report 7 and so shows whether the peer that delivered report 7 altered it.
+    /// Checks that a report's link belongs to its host's chain. If link 7 is known, the link of report 10 must give
+    /// link 7 when it is hashed three times.
+    ///
+    /// The content is checked one report later, because the MAC of report 7 is keyed by link 8. A relay that already
+    /// has link 8 can forge that MAC, and is caught only if the owner's own copy arrives.
     fn verify_report(
         &mut self,
         cx: &GossipContext,
@@ -217,8 +213,8 @@ impl RecordVerifier {
             return GENUINE;
         }
 
-        // The report has no new link and differs from the stored one. Among third-party copies the first wins, but the
-        // owner's copy overrides it.
+        // The report has no new link, but differs from the stored one, so one of them may have been altered. The
+        // owner's own copy wins. Otherwise the first copy stays.
         if !is_from_record_owner {
             return Authenticity::Dropped;
         }
@@ -228,7 +224,7 @@ impl RecordVerifier {
                 self.hash_chains.insert(report.id, chain);
                 Authenticity::ReplacesForgery { forger: previous_chain.delivered_by }
             }
-            // A clone has the same keys. The merge reports the conflict.
+            // Both copies came from the owner's session, as with a cloned machine. The merge reports the conflict.
             Some(_) => GENUINE,
         }
     }
