@@ -1,8 +1,7 @@
-//! The asking side of a job listing: fetches each host's *snapshot*, the encoded list of its jobs, in chunks, with a
-//! window and retransmissions.
+//! The asking side of `peermon jobs`. Fetches each host's *snapshot*, the encoded list of its jobs, in chunks over UDP.
 //!
-//! As in TCP, a request is lost if a later one was answered, and silence repeats only the latest request (a tail loss
-//! probe). Repeating all of them would spend the rate limit on duplicates whenever a host is slow or far away.
+//! As in TCP, a request counts as lost if a later one was answered. If a host is silent, only the latest request is
+//! repeated, as a *probe*. Repeating all would waste the rate limit on duplicates whenever a host is slow.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,7 +30,6 @@ const IN_FLIGHT_PER_HOST_MAX: usize = 32;
 /// silent.
 const QUERY_BYTES_MAX: usize = 4 << 20;
 
-/// One listing in progress.
 #[derive(Clone, Debug)]
 pub(super) struct Query {
     pub number: u64,
@@ -144,8 +142,8 @@ impl Query {
         }
     }
 
-    /// Sends probes and new requests, up to `window` in flight. `send` returns false if the rate limit
-    /// holds a request back.
+    /// Sends the probes that are due. Then fills the `window` of requests in flight: first by asking new hosts, and
+    /// then with further chunks. `send` returns false if the rate limit holds a request back.
     pub fn send_requests(
         &mut self,
         now: Timestamp,

@@ -79,14 +79,14 @@ impl JobListBuilder {
         }
     }
 
-    /// Orders the jobs.
+    /// Returns the list: the running jobs, then the starting ones, and then the waiting ones by their users' shares.
     #[must_use]
     pub fn finish(mut self) -> JobList {
         let mut jobs: Vec<(UserKey, JobSummary)> =
             self.job_owners.iter().copied().zip(self.list.jobs.drain(..)).collect();
         self.list.hides_names = jobs.iter().any(|(user, job)| user.is_some() && job.user.is_none());
-        // Sort running jobs before the others, and each part oldest first. Ages are whole seconds. Among equal ages, a
-        // job that waits behind earlier jobs goes last, and the others keep their host's order.
+        // Put running jobs first, and each part oldest first, which also orders each user's queue below. Among equal
+        // ages, a job that waits behind earlier jobs goes last, and the others keep their host's order.
         jobs.sort_by_key(|(_, job)| {
             (job.state != JobState::Running, Reverse(job.age_seconds), job.reason == Some(WaitReason::EarlierJobs))
         });

@@ -1,4 +1,4 @@
-//! Collects the running and waiting jobs of all hosts. This module does no I/O.
+//! Collects the running and waiting jobs of all hosts for `peermon jobs`. This module does no I/O.
 //!
 //! Each host takes a [`snapshot`] of its jobs for the *viewer*, the user who asked. The asking daemon's `collector`
 //! fetches it in chunks from that host's `responder`, and repeats lost requests. [`merge`] turns the snapshots into one
@@ -7,8 +7,8 @@
 //! # Invariants
 //!
 //! - A request gets at most one reply, which is no longer than the request, so the protocol cannot amplify traffic.
-//! - Requests and replies to one host together stay within `PER_HOST_DATAGRAM_RATE`, which leaves room for gossip and claims in
-//!   that host's budget for a member.
+//! - Requests and replies use only part of the datagram rate that a host accepts from a peer. The rest is left for
+//!   gossip and reservations.
 //! - The memory and the time that other hosts can make this one spend are bounded.
 
 mod collector;
@@ -115,7 +115,7 @@ impl JobListEndpoint {
             });
         }
 
-        // Rotate the queries, because a scarce budget favours the first.
+        // Let the queries take turns at going first, because the first may use up the rate limit.
         if !self.queries.is_empty() && !requests.is_empty() {
             self.queries.rotate_left(1);
         }
@@ -127,7 +127,6 @@ impl JobListEndpoint {
     }
 }
 
-/// Limits what this protocol sends.
 #[derive(Clone, Debug)]
 struct SendBudget {
     hosts: BTreeMap<NodeId, TokenBucket>,

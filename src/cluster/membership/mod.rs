@@ -1,4 +1,5 @@
-//! Combines the gossip state machine ([`Node`]) with the secure transport ([`Session`]). This module does no I/O.
+//! Everything that a daemon exchanges with its peers passes through here. This module combines gossip ([`Node`]),
+//! encryption ([`Session`]) and reservations, and does no I/O.
 //!
 //! Like quinn-proto's `Endpoint`, it takes datagrams and timer events and returns actions. The daemon and each
 //! simulated host drive it from an event loop:
@@ -114,7 +115,6 @@ pub enum TransmitContent {
     ReplayNotice,
 }
 
-/// An entry in the action queue.
 #[derive(Clone, Debug)]
 enum QueuedAction {
     Transmission(Transmission),
@@ -134,7 +134,6 @@ pub struct Membership {
     session: Session,
     queue: VecDeque<QueuedAction>,
     unsent: UnsentMessages,
-    /// The outputs of the current step.
     outputs: Vec<NodeOutput>,
     is_messaging_disabled: bool,
     /// Whether the host is leaving. Messages are then sent at once, even to an address that has not answered a
@@ -344,7 +343,8 @@ impl Membership {
         }
     }
 
-    /// Replaces the reservations of other networks on this machine. Their GPUs are not granted, and are published as reserved.
+    /// Replaces the reservations of other networks on this machine. Their GPUs are not granted, and are published as
+    /// reserved.
     pub fn set_other_network_reservations(&mut self, now: Timestamp, reservations: Vec<GpuReservation>) {
         let gpu_mask = reservations.iter().fold(0, |mask, reservation| mask | reservation.gpus);
         self.other_network_reservations = reservations;
@@ -384,7 +384,6 @@ impl Membership {
         self.reservations.take_events()
     }
 
-    /// Handles the requests that are not part of gossip.
     fn handle_non_gossip_request(
         &mut self,
         now: Timestamp,
@@ -449,8 +448,8 @@ impl Membership {
         self.is_messaging_disabled = is_messaging_disabled;
     }
 
-    /// Switches to members' addresses in the other family, where they have one, because this host gets no replies in
-    /// the current one. Other hosts may still reach each other in it.
+    /// Stops using an IP family in which this host gets no replies. For example, if that is IPv4, each member that also
+    /// has an IPv6 address is contacted there. `None` restores the advertised addresses.
     pub fn avoid_address_family(&mut self, now: Timestamp, unresponsive_ip_family: Option<Family>) {
         if self.unresponsive_ip_family != unresponsive_ip_family {
             self.unresponsive_ip_family = unresponsive_ip_family;
@@ -481,8 +480,8 @@ impl Membership {
         self.poll_with_message_transform(now, |_, message| message)
     }
 
-    /// Like [`Membership::poll`], but `transform_message` can rewrite each outgoing message, given this host's id. This simulates
-    /// another version.
+    /// Like [`Membership::poll`], but `transform_message` can rewrite each outgoing message, given this host's id. This
+    /// simulates another version.
     pub fn poll_with_message_transform(
         &mut self,
         now: Timestamp,
@@ -531,8 +530,8 @@ impl Membership {
         self.queue.extend(self.outputs.drain(..).map(|output| QueuedAction::Output(local_address, output)));
     }
 
-    /// Encrypts `message`. If the recipient's address must first answer a handshake, holds the message in `unsent` and
-    /// returns a hello instead, if one is due.
+    /// Encrypts `message`. A member's address may have to answer a handshake first. The message then waits in `unsent`,
+    /// and this returns the hello, if one is due.
     fn encrypt_message(
         &mut self,
         now: Timestamp,

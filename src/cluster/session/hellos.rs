@@ -1,5 +1,6 @@
-//! Tracks handshakes. A *hello* carries a challenge, which the peer answers in a *welcome*. Sent hellos are kept to
-//! check those answers, and received ones to detect replays.
+//! Remembers handshakes, with which the session layer learns which daemon runs at an address. A *hello* carries a
+//! challenge, which the peer answers in a *welcome*. Sent hellos are kept to check those answers, and received ones to
+//! detect replays.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -20,11 +21,10 @@ const HELLO_REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum outstanding hellos: one with each of four keys to a thousand seeds.
 pub(super) const OUTSTANDING_HELLOS_MAX: usize = 4_096;
 
-/// Maximum received hellos remembered for replay detection. Replaying an older one is harmless: the reply is no larger,
-/// and its session can no longer decrypt it.
+/// Maximum received hellos remembered. The replay of an older hello is answered, which is harmless: the welcome is no
+/// larger than the hello, and the original sender accepts only one.
 pub(super) const ANSWERED_HELLOS_MAX: usize = 4_096;
 
-/// The sent and the received hellos.
 #[derive(Clone, Debug, Default)]
 pub(super) struct HelloTracker {
     /// Keyed by our counter, which increases over time.
@@ -43,7 +43,6 @@ struct SentHello {
 }
 
 impl HelloTracker {
-    /// Records a sent hello with `counter`.
     pub fn record_sent(&mut self, now: Timestamp, counter: u32, destination: SocketAddr, challenge: Challenge) {
         while let Some(oldest) = self.outstanding_hellos.first_entry()
             && (now.since(oldest.get().sent_at) > HELLO_REPLY_TIMEOUT
@@ -78,7 +77,6 @@ impl HelloTracker {
         self.answered_hello_tags.contains(&tag)
     }
 
-    /// Records a decrypted hello.
     pub fn record_answered(&mut self, tag: HelloTag) {
         if self.answered_tags_oldest_first.len() >= ANSWERED_HELLOS_MAX
             && let Some(oldest) = self.answered_tags_oldest_first.pop_front()

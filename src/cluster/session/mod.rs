@@ -190,9 +190,10 @@ impl Session {
         is_data && self.stale_session_senders.allow_reply(now, from.ip(), bytes.len(), hellos_len)
     }
 
-    /// The notices queued since the last call, ready to send, with their destinations. Each tells a peer that one of
-    /// its counters was seen before. The peer compares it with its own counter, so a replay is harmless and a session
-    /// that another host has used up is detected quickly.
+    /// Returns the queued notices, ready to send, with their destinations.
+    ///
+    /// A *notice* answers a datagram that was rejected as a replay, and holds the highest counter seen in its session.
+    /// If the peer has not reached that counter, it learns that another host is using its session.
     #[must_use]
     pub fn take_replay_notices(&mut self) -> Vec<(SocketAddr, Vec<u8>)> {
         std::mem::take(&mut self.replay_notices)
@@ -278,9 +279,11 @@ impl Session {
 
     /// Starts a new session, generated from system entropy. Datagrams for the old one are no longer accepted.
     ///
-    /// There is no grace period: a machine restored from a snapshot has outdated replay windows, so captured datagrams
-    /// would be accepted again. This host's next message makes peers request its metadata, which has the new session.
-    /// Gossip repairs any losses meanwhile.
+    /// There is no grace period, because a machine restored from a snapshot would accept replays of the datagrams that
+    /// it has forgotten.
+    ///
+    /// Peers learn the new session from this host's metadata, which they request after its next message. Gossip later
+    /// fetches what was lost meanwhile.
     pub fn start_session(&mut self, _now: Timestamp, keys: impl Into<SessionKeys>) {
         self.key_cache = PairwiseKeyCache::default();
         self.keys = keys.into();
@@ -311,8 +314,8 @@ impl Session {
         self.encryptor.session()
     }
 
-    /// Whether the counter or a table is exhausted, or another host has used up the counter at peers. If so, the caller
-    /// delivers [`crate::cluster::gossip::NodeInput::SessionExhausted`].
+    /// Whether a new session is needed: the counter is nearly used up, the table of senders is full, or another host is
+    /// using this session. If so, the caller delivers [`crate::cluster::gossip::NodeInput::SessionExhausted`].
     #[must_use]
     pub fn is_counter_exhausted(&self) -> bool {
         self.encryptor.counter().is_none_or(|counter| counter > COUNTER_EXHAUSTION_THRESHOLD)
@@ -448,8 +451,8 @@ impl Session {
         let is_verified = |id| self.senders.member(id).is_some_and(|peer| peer.session == session && peer.is_verified);
         let is_verified = member.is_some_and(is_verified);
 
-        // An unverified member shares its address's budget with non-members, because members are easy to invent. A
-        // non-member over its budget leaves no state, so it cannot evict others from the table.
+        // Limit all senders but verified members by their address, because members are easy to invent. Do this before
+        // recording the counter, so that a sender over its limit cannot evict others from the table.
         if !is_verified && !self.addresses.allow_request(now, from.ip()) {
             return Err(RejectReason::NonMemberRateLimit);
         }
@@ -457,8 +460,8 @@ impl Session {
             return Err(RejectReason::SessionTableFull);
         }
 
-        // Every member has its own rate limit. Any sender but a verified member in its current session also earns
-        // credit for its address, which limits the size of our replies.
+        // Every member also has its own rate limit. For any sender but a verified member, count the bytes received,
+        // because our replies must not exceed them.
         match member {
             Some(id) if !self.senders.allow_datagram(now, id) => return Err(RejectReason::MemberRateLimit),
             Some(_) if is_verified => {}
@@ -475,9 +478,8 @@ impl Session {
 }
 
 impl Session {
-    /// Rejects a datagram whose counter was already seen. It is either a replay, or comes from the session's real owner
-    /// after another host has used that session. If it is authentic and not just a network duplicate, the owner is sent
-    /// a notice with the highest counter seen.
+    /// Rejects a datagram whose counter was already seen. If it is authentic and not just a network duplicate, another
+    /// host may have used the sender's session, so the sender gets a notice.
     fn reject_repeated_counter(
         &mut self,
         now: Timestamp,
@@ -489,8 +491,8 @@ impl Session {
         let decrypted = decrypted.and_then(|secret| self.decrypt_datagram(header, secret, self.id().get(), bytes));
         let Ok((cipher, plaintext)) = decrypted else { return RejectReason::Replay };
 
-        // Accept a notice even with a repeated counter. If two hosts have each other's sessions marked as used up,
-        // nothing else would get through.
+        // Accept a notice even with a repeated counter. Two hosts may each reject all of the other's counters, and
+        // nothing else would then get through.
         if let Some(counter) = notice::decode(&plaintext) {
             return self.handle_replay_notice(counter);
         }

@@ -27,7 +27,6 @@ pub(super) const KEY_AGREEMENT_RATE: Rate = Rate { burst: 2_048, refill_interval
 pub(super) enum PairwiseKeyState {
     /// The secret has not been computed yet; this is the peer's key.
     Pending(PublicKey),
-    /// The computed secret.
     Agreed(SharedSecret),
 }
 
@@ -131,8 +130,8 @@ impl Session {
     }
 }
 
-/// The answer to a challenge. Only the holder of the welcome's session key can compute it for the hello's session key.
-/// Without keys it proves only that the hello was received.
+/// The answer to a hello's challenge. With a pairwise secret, it proves that the responder holds its session's private
+/// key. Without one, it proves only that the hello was received.
 pub(super) fn challenge_response(secret: Option<SharedSecret>, challenge: Challenge) -> [u8; 8] {
     let mut response = [0; 8];
     match secret {

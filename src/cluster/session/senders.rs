@@ -1,10 +1,11 @@
-//! What the session layer knows about senders: each member's address, keys and rate limits, and the replay windows.
-//! A *session* identifies one run of a peer's daemon, and its window records which datagram counters have been seen.
-//! A *member* is a peer whose metadata advertises (claims) a session.
+//! Remembers which datagrams each peer has sent, so that the session layer can reject replays. It also holds the peers'
+//! addresses, keys and rate limits.
 //!
-//! Each session has one window, which is kept while a member uses that session. Other sessions share a bounded table,
-//! and their highest counter is retained on eviction. A replay is therefore rejected for as long as the local session
-//! lasts, while a host that returns after a long absence is still accepted.
+//! A *session* identifies one run of a peer's daemon, and its *window* records which datagram counters have been seen.
+//! A *member* is a peer whose metadata advertises a session.
+//!
+//! The windows of members' sessions are always kept. Other sessions share a bounded table, and an evicted one leaves
+//! its highest counter behind. Its replays are therefore still rejected, while its new datagrams are accepted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -43,7 +44,7 @@ const HELLO_RATE: Rate = Rate { burst: 4, refill_interval: Duration::from_secs(5
 /// Maximum sessions whose rejected counters are tracked. An attack on more at once cannot be countered anyway.
 const REJECTED_SESSIONS_MAX: usize = 1_024;
 
-/// This many rejections in a row rule out network duplicates, which each follow an accepted original.
+/// The network may duplicate a datagram, which causes one rejection. This many in a row are taken for replays.
 const CONSECUTIVE_DUPLICATES_MAX: u32 = 2;
 
 /// Minimum time between notices to a session's owner.
@@ -56,19 +57,16 @@ struct ReplayRejectionState {
     notified_at: Option<Timestamp>,
 }
 
-/// All senders.
 #[derive(Clone, Debug)]
 pub(super) struct SenderTable {
     members: IdMap<Peer>,
-    /// The members that claim each session.
     advertised_sessions: BTreeSet<(SessionId, NodeId)>,
-    /// The windows of claimed sessions.
     member_replay_windows: BTreeMap<SessionId, ReplayWindow>,
-    /// The windows of other sessions.
     non_member_replay_windows: LruMap<SessionId, ReplayWindow>,
     /// The highest counter of each session evicted from `non_member_replay_windows`.
     evicted_session_counters: BTreeMap<SessionId, u32>,
-    /// Whether `evicted_session_counters` has overflowed, so that an unknown session may have been heard before.
+    /// Whether `evicted_session_counters` has filled up. An unknown session may then be a forgotten one, so it is
+    /// rejected until this host starts a new session.
     is_session_table_full: bool,
     replay_rejections: LruMap<SessionId, ReplayRejectionState>,
 }
@@ -89,7 +87,6 @@ pub(super) struct Peer {
     hello_rate_limit: TokenBucket,
 }
 
-/// A member's previous session.
 #[derive(Clone, Copy, Debug)]
 struct PreviousSession {
     session: SessionId,
@@ -133,7 +130,7 @@ impl SenderTable {
         self.members.get(id)
     }
 
-    /// The member that owns `session`. If several claim it, the one at this address.
+    /// The member that owns `session`. If several advertise it, prefers the one at this address.
     pub fn session_owner(&self, now: Timestamp, session: SessionId, address: IpAddr) -> Option<NodeId> {
         let advertised_sessions = self.members_advertising_session(session).take(MEMBERS_PER_SESSION_MAX);
         let mut owners = advertised_sessions
@@ -276,7 +273,6 @@ impl SenderTable {
         }
     }
 
-    /// Removes a member.
     pub fn remove_member(&mut self, id: NodeId) {
         if let Some(peer) = self.members.remove(id) {
             for session in peer.previous.map(|previous| previous.session).into_iter().chain([peer.session]) {
@@ -302,7 +298,6 @@ impl SenderTable {
         self.is_session_table_full = false;
     }
 
-    /// Whether no further unknown session can be accepted.
     pub fn is_session_table_full(&self) -> bool {
         self.is_session_table_full
     }
@@ -336,7 +331,8 @@ impl SenderTable {
         }
     }
 
-    /// Removes and returns the window of an unclaimed session. `None` means that its state may have been forgotten.
+    /// Removes and returns the window of a non-member's session. An unknown session gets an empty window, or `None` if
+    /// `is_session_table_full`.
     fn take_non_member_replay_window(&mut self, session: SessionId) -> Option<ReplayWindow> {
         let existing_replay_window = self
             .non_member_replay_windows
@@ -366,11 +362,10 @@ impl SenderTable {
         if self.evicted_session_counters.len() < EVICTED_SESSIONS_MAX {
             self.evicted_session_counters.insert(session, highest_counter);
         }
-        // After an overflow, an entry may be missing.
         self.is_session_table_full |= self.evicted_session_counters.len() >= EVICTED_SESSIONS_MAX;
     }
 
-    /// The usage of each table. Exactly the members' sessions must be claimed.
+    /// The usage of each table. Exactly the members' sessions must be advertised.
     #[cfg(test)]
     pub fn table_sizes(&self) -> [usize; 5] {
         let peer_sessions =
