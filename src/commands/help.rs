@@ -28,12 +28,12 @@ pub(super) fn format_examples(examples: &[(&str, &str)]) -> String {
     ["Examples:"].into_iter().chain(entries).collect()
 }
 
-/// Shows PeerMon 1.1's `-r` and `-p` in `-h`, not only in `--help`.
+/// Lists `-r` and `-p` in the short help (`-h`) of `ssh` and `mpigen`, because users of PeerMon 1.1 know them.
 pub(super) fn show_original_option(argument: Arg) -> Arg {
     if matches!(argument.get_short(), Some('r' | 'p')) { argument.hide_short_help(false) } else { argument }
 }
 
-/// Hides from `-h` the host filters that are easily mistaken for `--cpus` and `--memory`.
+/// Omits from `run -h` the options that select hosts but resemble `--cpus` and `--memory`, which reserve resources.
 pub(super) fn hide_reservation_lookalike(argument: Arg) -> Arg {
     if matches!(argument.get_long(), Some("cpu" | "mem" | "cores")) { argument.hide_short_help(true) } else { argument }
 }

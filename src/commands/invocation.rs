@@ -91,7 +91,6 @@ fn with_version(command: clap::Command, program: &'static str) -> clap::Command 
     if has_version { command } else { command.arg(version) }
 }
 
-/// The first word of `peermon help COMMAND`.
 const HELP_SUBCOMMAND: &str = "help";
 
 /// A normalised command line.
@@ -176,8 +175,8 @@ impl Invocation {
         self.program != Program::Peermon || matches!(subcommand, Some("ssh" | "mpigen"))
     }
 
-    /// Whether a valid command line would have started ssh, or exited with the status of a job. A usage error then
-    /// exits with 125, so that it is not mistaken for that status.
+    /// Whether the command passes on the exit status of ssh or a job: `run`, `workers`, `wait`, and `ssh` unless it
+    /// only lists hosts. A usage error then exits with 125, so that it is not mistaken for that status.
     #[must_use]
     pub fn would_exec_ssh(&self) -> bool {
         let subcommand = self.arguments.first().and_then(|first| first.to_str());
@@ -256,7 +255,7 @@ impl Invocation {
 
     /// The long names of the options on a valid command line whose arguments are `A`.
     pub(super) fn given_options<A: Args>(&self) -> Vec<String> {
-        // Under `peermon`, the first argument is the subcommand, which clap skips as if it were the program's name.
+        // By default, clap skips the first argument. Allow that only under `peermon`, where it is the subcommand.
         let mut command = with_case_insensitive_values(A::augment_args(clap::Command::new(self.program.name())))
             .no_binary_name(self.program != Program::Peermon);
         let Ok(matches) = command.try_get_matches_from_mut(&self.arguments) else { return Vec::new() };

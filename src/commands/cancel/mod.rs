@@ -80,8 +80,7 @@ struct Canceller<'a> {
     session: &'a JobSession<'a>,
     /// For jobs without a record.
     ssh: SshArgs,
-    /// The jobs given by id. "Already ended" is reported only for these, for lost jobs, and if the JOB arguments select
-    /// a single job.
+    /// The jobs given by id.
     explicit_ids: BTreeSet<JobId>,
     is_single_job: bool,
     /// Whether the jobs were selected because they had not started.
@@ -104,6 +103,7 @@ impl Canceller<'_> {
         }
     }
 
+    /// Whether the user meant this job in particular, and so is told if it has already ended.
     fn is_singled_out(&self, id: JobId) -> bool {
         self.is_single_job || self.explicit_ids.contains(&id)
     }
@@ -139,7 +139,7 @@ impl Canceller<'_> {
     fn cancel_retry(&mut self, id: JobId, end: &EndRecord) -> bool {
         let store = &self.session.store;
         let Ok(mut job) = store.load(id) else { return false };
-        // Use `end`, which the job's host has reported, if the record has none. A full disk can keep it from being written.
+        // A full disk can keep the end from being recorded, so fall back on `end`, which the job's host has reported.
         if let JobProgress::Started(start) = job.progress {
             job.progress = JobProgress::Ended(Some(start), end.clone());
         }
@@ -160,9 +160,14 @@ impl Canceller<'_> {
         true
     }
 
-    /// Cancels the waiting jobs before the running ones, so that none starts in a freed place. Writing thousands of
-    /// records is slow, so `announce` blocks all queued jobs with one file, and they get their records after the
-    /// running jobs have stopped. With only one queued job, or on a full disk, the records come first.
+    /// Cancels the waiting jobs before the running ones, so that none starts in a freed place:
+    ///
+    /// 1. Block all queued jobs with one file (`announce`).
+    /// 2. Cancel the waiting jobs that have no record.
+    /// 3. Stop the running jobs.
+    /// 4. Record each queued job as cancelled. This comes last, because writing thousands of records is slow.
+    ///
+    /// With only one queued job, or on a full disk, step 1 is skipped and step 4 comes before step 3.
     fn cancel_selected_jobs(&mut self, mut snapshot: JobSnapshot) {
         let waiting_jobs = snapshot.stored.iter().filter(|job| job.progress == JobProgress::Waiting);
         let mut queued_jobs: Vec<&JobRecord> = waiting_jobs.map(|job| &job.record).collect();
@@ -173,14 +178,13 @@ impl Canceller<'_> {
         }
 
         let mut cancellation = Cancellation::new(&self.session.store, queued_jobs);
-        // These jobs may be avoiding hosts on which the user's jobs have failed. A cancellation suggests that the
-        // failures were the user's mistake, so let later jobs try those hosts soon.
+        // Let later jobs soon retry the hosts that these jobs avoided after failures there. A cancellation suggests
+        // that the failures were the user's mistake.
         cancellation.end_pauses();
         let is_announced = cancellation.announce();
         let has_waiting_commands = self.cancel_waiting_commands(&snapshot);
         snapshot.retain_jobs(&self.pending_job_ids);
 
-        // The queued jobs are blocked, so the running ones can be stopped before the records are written.
         if is_announced {
             self.cancel_pending_jobs(&snapshot, has_waiting_commands);
         }
@@ -276,8 +280,8 @@ impl Canceller<'_> {
                     self.pending_job_ids.remove(&id);
                     self.session.console.info(format_args!("job {id} has started meanwhile, and keeps running"));
                 }
-                // Ask the hosts that list the job, because the process that coordinates them cannot be reached. It has
-                // died, as in a reboot, or runs on another machine with this host's name.
+                // A job on several hosts is normally stopped through the process that coordinates it. Here that process
+                // has died, or runs on another machine with this host's name, so ask each host that lists the job.
                 Some(StoredJob { record, progress: JobProgress::Started(start) })
                     if start.hosts.len() > 1
                         && start.owner.is_running() == Some(false)

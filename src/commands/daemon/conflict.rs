@@ -32,7 +32,7 @@ pub(super) fn find(settings: &DaemonSettings, environment: &Environment) -> Opti
     let RunningDaemon { pid, port, client_port, .. } = daemon;
     let name = if daemon.is_private { "your private daemon" } else { "the system daemon" };
     let message = format!("{name} is already running (process {pid}, port {port}, client port {client_port})");
-    // A daemon gossips on its port and the next one. If those are clear of ours, only the client port conflicts.
+    // If the two daemons' gossip ports do not overlap, only the client port conflicts.
     let is_gossip_port_free = port.abs_diff(settings.port.get()) > 1;
     let has_other_ports = port != settings.port.get() || client_port != settings.client_port;
     // Whether the new daemon is assumed to have the running daemon's key, with which it could join that network.
@@ -42,7 +42,8 @@ pub(super) fn find(settings: &DaemonSettings, environment: &Environment) -> Opti
     if shares_key && matches!(settings.seeds, DefaultOrExplicitPath::Default(_)) {
         second_daemon_hint += &format!("; to connect the two, write 127.0.0.1:{port} to a seed file and add -f FILE");
     }
-    // A user who chose other ports wants a second daemon. Otherwise, they probably meant the one that is running.
+    // Assume that the user wants a second daemon if they chose free gossip ports, or changed a port and have the key.
+    // Otherwise, they probably meant the running daemon.
     if is_gossip_port_free || (has_other_ports && shares_key) {
         return Some(Failure::new(Exit::Usage, message, second_daemon_hint));
     }

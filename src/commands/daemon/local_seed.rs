@@ -1,6 +1,7 @@
-//! Finds a daemon on this machine that the seed file lists by a loopback address, such as `127.0.0.1:1288`.
+//! Helps a second daemon on one machine to join the first, which its seed file lists as, for example, `127.0.0.1:1288`.
 //!
-//! A new daemon follows that daemon's choice of address, and `--detach` waits until the two have met.
+//! Daemons on loopback and on the network reject each other's addresses, so `peermon daemon` looks up which kind the
+//! first one uses. `--detach` also waits until the two have met.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -16,7 +17,7 @@ use crate::model::{DaemonStatus, HostView};
 /// Time for a seed to answer, since a script may have started it at the same moment.
 const SEED_STARTUP_GRACE: Duration = Duration::from_millis(500);
 
-/// The status of a daemon that is listed as a loopback seed, if the new daemon has to choose an address.
+/// The status of the first daemon. `None` if there is none, or if the settings already choose the new daemon's address.
 pub(super) fn status(settings: &DaemonSettings, environment: &Environment) -> Option<DaemonStatus> {
     if settings.advertise.is_some() || settings.interface.is_some() {
         return None;

@@ -17,13 +17,14 @@ use crate::os::fs::{atomic_file, nfs};
 
 /// Creates the files that `install.sh --user` would, and tells the user that the daemon is private.
 pub(super) fn prepare(settings: &DaemonSettings, console: &Console) -> Result<(), Failure> {
-    // Create no key if `require_key` is set: the user has chosen an open network (false), or joined one with its own
-    // key (true).
+    // Create no key if the user has set `require_key`. With false, they want a network without a key. With true, they
+    // have joined a network that already has one.
     let file = SettingsFile::open(&SettingsFileArgs { user: true, file: None })?.parse_and_validate()?;
     let may_create_key = file.gossip.require_key.is_none() && matches!(settings.key, DefaultOrExplicitPath::Default(_));
 
     let mut notice = "there is no system installation; starting a private daemon (--user)".to_owned();
     let key_path = settings.key.path();
+    // `confirm_missing` returns an error if it cannot find the file.
     if may_create_key && nfs::confirm_missing(key_path, fs::symlink_metadata).is_err() {
         create_key(key_path).map_err(|error| {
             let message = format!("cannot create the private daemon's key {} ({error})", key_path.display());

@@ -15,7 +15,8 @@ use crate::config::{Environment, deployment};
 use crate::os::net::peer::{HIDDEN_PEER_REASON, kernel_hides_peers};
 use crate::os::process::{privileges, processes};
 
-/// Stops this user's private daemon with `client_port`, unless it has another `gossip_port`. It is not an error if there is none.
+/// Stops this user's private daemon that has `client_port`, and succeeds if there is none. If `gossip_port` is given, a
+/// daemon that reports another one is left running.
 pub(super) fn run(
     environment: &Environment,
     client_port: Port,
@@ -31,6 +32,7 @@ pub(super) fn run(
 
     let sockets = own_dirs.map(|dir| socket_path(dir, client_port));
     let mut results = sockets.map(|socket| listener_pid(&socket).map(|pid| (pid, socket)));
+    // Skip the sockets on which nothing listens. Take the first listener, or the first other error.
     let Some(result) = results.find(|result| !result.as_ref().is_err_and(is_no_listener_error)) else {
         let note = match deployment::client_port(environment) {
             Some(_) => "; to stop the network from 'peermon net up', run 'peermon net down'",

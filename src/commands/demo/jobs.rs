@@ -16,18 +16,17 @@ const USER_BOB: u64 = 1;
 const USER_CAROL: u64 = 2;
 const USER_DAN: u64 = 3;
 
-/// The simulated load leaves at most this many GPUs free on a host, except on the spare host below. Every simulated
-/// waiting job needs more, so it keeps waiting.
+/// The simulated load leaves at most this many GPUs free on a host. Every simulated waiting job needs more on one host,
+/// so it keeps waiting.
 pub(super) const FREE_GPUS_MAX: u32 = 3;
 
-/// The only host whose simulated load releases its GPUs when a request waits for them, so that the real user's job can
-/// start. Its six unreserved GPUs are too few for any simulated waiting job.
+/// The exception: this host's load gives up its GPUs when a request waits, so that the real user's job can start. That
+/// frees six GPUs, and each simulated waiting job needs at least eight in all.
 pub(super) const SPARE_GPU_HOST_INDEX: usize = 11;
 
 const MINUTE: u32 = 60;
 const HOUR: u32 = 60 * MINUTE;
 
-/// What a job is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum JobActivity {
     Computing,
@@ -51,7 +50,8 @@ struct DemoJob {
     time_limit_seconds: Option<u32>,
 }
 
-/// A running job is omitted if the demo lacks one of its hosts. A waiting job requests only those that exist.
+/// A small demo lacks some of these jobs' hosts. A running job is then omitted. A waiting job asks for fewer hosts, or
+/// is omitted if its first host is missing.
 static JOBS: LazyLock<Vec<DemoJob>> = LazyLock::new(all_jobs);
 
 fn all_jobs() -> Vec<DemoJob> {
@@ -88,7 +88,7 @@ fn all_jobs() -> Vec<DemoJob> {
     jobs
 }
 
-/// Whether a job computes on this GPU of host number `host`. `None` if no job names it.
+/// Whether a job computes on this GPU of host number `host`. `None` if no job holds it or waits for it.
 pub(super) fn is_gpu_busy(host: usize, gpu: u32) -> Option<bool> {
     jobs_on_gpu(host, gpu).map(|job| job.activity == JobActivity::Computing).max()
 }

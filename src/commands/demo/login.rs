@@ -60,7 +60,8 @@ fn log_in(dir: &Path, arguments: &[OsString], console: &Console) -> io::Result<i
     let index = find_host(dir, host).ok_or_else(|| io::Error::other(format!("the demo has no host {host}")))?;
 
     if has_option("-G") {
-        // The address makes the caller trust the name. The proxy keeps it from probing for an sshd.
+        // `ssh -G` prints a host's configuration. peermon trusts a name that the configuration maps to an address, and
+        // does not probe for an sshd behind a proxy.
         println!("hostname {}\nproxycommand {SSH_PROGRAM}", loopback_address(index));
         return Ok(0);
     }
@@ -84,8 +85,8 @@ fn log_in(dir: &Path, arguments: &[OsString], console: &Console) -> io::Result<i
 
 /// The number of the host with this name or address.
 fn find_host(dir: &Path, host: &str) -> Option<usize> {
-    // Each host has a directory, which shows that it exists. Host 0 is the collector `login`, except in a demo of one
-    // host, where it is `node1`.
+    // Each host has a directory with its name. Host 0 has a special name only if there are several hosts, so `count`
+    // need only distinguish one host from several.
     let count = if dir.join(host_name(0, DaemonCount::MAX)).exists() { DaemonCount::MAX } else { 1 };
     let index =
         (0..count).find(|index| host_name(*index, count) == host || host.parse() == Ok(loopback_address(*index)))?;
@@ -121,7 +122,7 @@ fn shell_command(dir: &Path, index: usize, words: &[OsString]) -> Command {
 fn run_in_new_session(mut shell: Command) -> io::Result<i32> {
     background::close_inherited_files();
     setsid()?;
-    // A child inherits an ignored signal, but gets the default action for one that is handled.
+    // Survive these signals by catching them. If they were ignored instead, the shell would inherit that.
     for signal in [SIGHUP, SIGINT, SIGQUIT, SIGTERM] {
         signal_hook::flag::register(signal, Arc::default())?;
     }

@@ -90,8 +90,8 @@ pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
 
 /// Returns true if a signal ends the wait.
 fn wait_for_refresh(fleet: &mut DemoFleet, shutdown: &ShutdownSignal, started: Instant) -> Result<bool, FleetError> {
-    // The simulated CPU counters advance in small steps only at first, because a daemon's first measurement of
-    // processes is short. Later, one step per refresh is enough.
+    // At first, advance the simulated CPU counters in small steps. A new daemon measures its processes over a short
+    // time, which large steps would distort. Later, one step per refresh is enough.
     if started.elapsed() > CONVERGENCE_TIMEOUT {
         return Ok(shutdown.wait_for_signal(REFRESH_INTERVAL));
     }
@@ -183,7 +183,6 @@ impl ShutdownSignal {
     }
 }
 
-/// The demo's output.
 struct DemoView {
     screen: WatchScreen,
     refresh_count: u32,

@@ -66,8 +66,10 @@ fn owner_of(path: &Path) -> Option<u32> {
     Some(fs::symlink_metadata(path).ok()?.uid())
 }
 
-/// The timer's account, if that account owns `path` or the system's settings name it as the key. The hint for a wrong
-/// owner then names that account, because giving the file to the caller would break the timer.
+/// The timer's account, if `path` is the timer's key: that account owns it, or the system's settings name it.
+///
+/// The error for a wrong owner then advises giving the file to that account. Giving it to the caller would break the
+/// timer.
 fn timer_key_owners(path: &Path, settings: &LoadedSettings) -> Option<TrustedOwners> {
     let timer = TrustedOwners::dns_timer()?;
     if owner_of(path) == Some(timer.uid) {

@@ -38,13 +38,11 @@ use crate::scheduler::placement::{ExclusionReason, Policy, Ranking};
 use args::{DnsUpdateArgs, FamilyArg};
 use hints::{OTHER_NETWORKS_HINT, dns_failure, lookup_failure, update_failure};
 
-/// The default label.
 const DEFAULT_DNS_LABEL: &str = "peermon";
 
 /// With two addresses each, this many hosts still fit in one DNS message over TCP.
 const MAX_HOST_COUNT: usize = 500;
 
-/// The default server.
 const DEFAULT_SERVER: &str = "127.0.0.1";
 
 /// Attempts at an update that conflicts with another updater.
@@ -58,7 +56,6 @@ const MAX_MESSAGE_LENGTH: usize = UNTRUSTED_LINE_CHARS_MAX - "peermon dns-update
 
 const DRY_RUN_HINT: &str = "add --dry-run to see the records";
 
-/// The resolved options of one run.
 struct DnsUpdateOptions {
     owner: OwnerName,
     ttl: u32,
@@ -190,8 +187,11 @@ fn check_zone(owner: &OwnerName, dns_client: &mut DnsClient, console: &Console) 
     Ok(())
 }
 
-/// Updates the records if they differ from the selection. The server applies the update only if the name still has the
-/// addresses `before`. If it does not, the records are read and the hosts chosen again, for one more attempt.
+/// Updates the records if they differ from the selection. If another updater gets there first, reads the records and
+/// chooses the hosts again, for one more attempt.
+///
+/// The server applies the update only if the name has the addresses `before`. Those are the addresses last read
+/// (`current_records`), unless they turn out to come from a wildcard.
 fn update_dns_records(
     options: &DnsUpdateOptions,
     policy: &Policy,

@@ -72,8 +72,10 @@ pub(super) fn run(
     Ok(Exit::Success)
 }
 
-/// Whether the zone's server seems absent. Error replies count only if no server is configured, because the default
-/// address may belong to a mere resolver.
+/// Whether the zone seems to have no name server, so that the preview continues without one.
+///
+/// An error reply counts only if neither a server nor a key is configured. The query then went to this host, where a
+/// caching resolver may answer without serving the zone.
 fn is_name_server_missing(error: &DnsError, is_server_configured: bool) -> bool {
     match error {
         DnsError::NoAnswer { .. } => true,

@@ -133,8 +133,8 @@ fn apply_drain_change(
 ) -> Result<Exit, Failure> {
     let local_id = table.map(|table| table.own);
     let find_host_id = |host: &SshHost| Some(targets::find_host(&host.host(), table?)?.id);
-    // `updated_hosts` starts with the arguments that name this host, and later gains the remote hosts that succeed.
-    // Without a table, every named host counts as remote.
+    // Separate the remote hosts from the names of this host, which go straight to `updated_hosts`. Remote hosts are
+    // added there once they succeed. Without a table, every named host counts as remote.
     let (mut remote_hosts, mut updated_hosts): (Vec<_>, Vec<_>) =
         hosts.iter().partition(|host| local_id.is_none() || find_host_id(host) != local_id);
     let remote = if remote_hosts.is_empty() {
@@ -220,7 +220,6 @@ fn print_drain_result(
     }
 }
 
-/// The daemon on this host.
 struct LocalDaemon {
     args: ClientArgs,
     settings: LoadedSettings,

@@ -1,4 +1,5 @@
-//! Drains other hosts over ssh. Gossip cannot do this: all hosts share the cluster key, so it does not identify an administrator.
+//! Drains other hosts over ssh. Gossip cannot do this: all hosts share the cluster key, so it does not identify an
+//! administrator.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -39,9 +40,11 @@ pub(super) struct SshDrainClient {
     port: Option<Port>,
     /// Private daemons belong to the user, so they need no sudo.
     is_private_daemon: bool,
-    /// The client port of a deployed network that the user may have forgotten to select.
+    /// The client port of the network from `peermon net up`, if the selected daemon does not answer. The user may have
+    /// forgotten to select that network.
     port_to_suggest: Option<Port>,
-    /// Set in the demo, whose remote command would otherwise see the user's terminal and print a second confirmation.
+    /// Whether ssh's stderr goes through a pipe. In the demo, the remote command would otherwise see the user's
+    /// terminal and print a second confirmation.
     should_relay_stderr: bool,
 }
 

@@ -1,6 +1,7 @@
-//! Separates the hosts from the reason in `drain [HOSTS]... REASON`.
+//! Catches mistakes in `drain [HOSTS]... REASON` before any host is changed. Without hosts, the local host is drained,
+//! so a host list that is mistaken for the reason would drain the wrong machine.
 //!
-//! With no hosts the local host is drained, so a host list that is mistaken for the reason would drain the wrong machine.
+//! Throughout, `args` are positional arguments as typed, and `hosts` are the names expanded from them.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -84,8 +85,8 @@ pub(super) fn find_host<'a>(target: &str, table: &'a HostTable) -> Option<&'a Ho
     rows.min_by_key(|host| (!host.state.is_available(), host.state == HostState::Left))
 }
 
-/// Fails if hosts are named and none is in the table. It also fails if a host is a whole argument in `args` and
-/// resembles no known host, which suggests an unquoted reason. `args` is `None` if there can be no such reason.
+/// Fails if hosts are named, but none is in the table. Also fails if one of them seems to belong to an unquoted reason,
+/// such as `new` in `drain lab1 new disk`. `args` is `None` if no reason can be among the arguments.
 pub(super) fn check_any_host_known(
     hosts: &[SshHost],
     table: &HostTable,
@@ -98,7 +99,7 @@ pub(super) fn check_any_host_known(
     Ok(())
 }
 
-/// Fails if a host is not in the table. `args` is the whole command line if it might be one unquoted reason.
+/// Fails if a host is not in the table. `args` is given if the arguments might all be one unquoted reason.
 pub(super) fn check_hosts_known(hosts: &[SshHost], table: &HostTable, args: Option<&[String]>) -> Result<(), Failure> {
     let Some(unknown) = hosts.iter().map(SshHost::host).find(|host| find_host(host, table).is_none()) else {
         return Ok(());

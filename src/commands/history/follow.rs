@@ -21,8 +21,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A slower reply is discarded, because the time from which its ages count is too uncertain.
 const REPLY_LATENCY_MAX: Duration = Duration::from_secs(2);
 
-/// How many seconds the time of an event can differ between two replies: by rounding, and by a restart of the daemon,
-/// which moves its history by up to one sample interval. Close matches are paired first.
+/// How many seconds an event's time can differ between two replies. The first value allows for rounding, and is tried
+/// first. The second allows for a restart of the daemon, which moves its history by up to one sample interval.
 const TIME_TOLERANCES_SECONDS: [u64; 2] = [3, 10];
 
 /// Prints new events until interrupted, after those of the last `since` seconds. Only the first query must succeed.
@@ -72,8 +72,8 @@ pub(super) fn run(
     }
 }
 
-/// Whether the event lies in one of the backfilled `periods`, and so is not news. This hides no event that the daemon
-/// saw itself, because those are printed before backfill reaches their time.
+/// Whether the event lies in one of the backfilled `periods`, and so is old news. An event that the daemon saw itself
+/// is printed before backfill can cover its time.
 fn is_fetched(event: &LabEvent, periods: &[BackfilledPeriod]) -> bool {
     periods.iter().any(|period| (period.until_seconds..=period.from_seconds).contains(&event.ago_seconds))
 }

@@ -1,4 +1,7 @@
-//! `peermon history`, `peermon events` and `peermon query --at`.
+//! `peermon history`, `peermon events` and `peermon query --at`, which print what the local daemon has recorded.
+//!
+//! Times are ages in seconds. `period.since_seconds` is the start that the user asked for, and `history.since_seconds`
+//! is how far back the daemon's history reaches.
 
 pub mod args;
 mod follow;
@@ -41,7 +44,7 @@ fn print_host(query: &HostQuery, period: HistoryPeriod, args: &HistoryArgs, cons
 
     let mut history = query.fetch_period(Some(name.clone()), period)?;
     let Some(host) = history.hosts.first() else { return Err(known_hosts.no_history_error(&name)) };
-    // Both are ages, so the period ends before the history begins.
+    // The period ends before the history begins.
     if period.until_seconds > history.since_seconds {
         return Err(no_history_error(&history, period.until_seconds));
     }
@@ -60,8 +63,8 @@ fn print_host(query: &HostQuery, period: HistoryPeriod, args: &HistoryArgs, cons
         return Err(Failure::new(Exit::NoEligibleHost, message, "set people = true under [history] in peermon.toml"));
     }
 
-    // Show individual samples if the period, or all the history that the daemon has, starts within the last ten
-    // minutes. A period that reaches back more than a day always uses `host.day`, which then holds that period.
+    // `host.recent` has the samples of the last ten minutes, and `host.day` has aggregates. Use the samples if the
+    // period or the history starts within those minutes, but never for a period that starts over a day ago.
     let is_recent = period.is_within_day() && period.since_seconds.min(history.since_seconds) <= RECENT_HISTORY_SECONDS;
     let span = if is_recent { &host.recent } else { &host.day };
     let unobserved = query.fetch_gaps(Some(&name), period)?;
@@ -170,7 +173,8 @@ pub(super) fn run_query_at_past_time(time_arg: &str, args: &QueryArgs, console: 
     let seconds_ago = time::parse_seconds_ago(time_arg)?;
     let query = HostQuery::with_defaults(&args.client, console)?;
     if seconds_ago > HistoryPeriod::DAY_SECONDS {
-        // An older daemon refuses this request. Its reply to the next one would not reveal that it keeps only a day.
+        // This request only tests the daemon. An older one keeps just a day and refuses it, whereas its reply to the
+        // next request would not show that limit.
         query.fetch_period(None, HistoryPeriod { since_seconds: seconds_ago, until_seconds: seconds_ago })?;
     }
     let history = query.fetch_history(&HistoryQuery::Then(u32::try_from(seconds_ago).unwrap_or(u32::MAX)))?;
@@ -211,7 +215,6 @@ fn no_history_error(history: &HistoryReply, seconds_ago: u64) -> Failure {
     Failure::new(Exit::NoEligibleHost, format_args!("no history for {time}"), hint)
 }
 
-/// Whether output must be limited to ASCII.
 pub(super) fn is_ascii_only(console: &Console) -> bool {
     history::is_ascii(console.colour_style(), &console.locale())
 }

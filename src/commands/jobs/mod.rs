@@ -189,7 +189,7 @@ fn record_details(store: &JobStore, job: &Job, has_been_rerun: bool) -> Option<D
     let usage = end.and_then(|end| end.usage);
     // The time at which a lost job stopped is unknown.
     let stopped_at = (job.summary.state != JobState::Lost).then(|| end.map_or_else(clock::wall_seconds, |end| end.at));
-    // A retry may have been submitted since the listing.
+    // A retry also counts as pending if it was submitted after the list was made, and so is missing from it.
     let is_retry_pending = matches!(job.summary.state, JobState::Failed | JobState::Lost)
         && !has_been_rerun
         && (store.may_be_retried(record) || store.next_attempt(record).is_some());

@@ -56,9 +56,10 @@ fn check_key_files(paths: &[PathBuf]) -> Result<Exit, Failure> {
     Ok(Exit::Success)
 }
 
+/// The owners to accept for the key at `path`: the system daemon's for a system key, and otherwise the current user.
 fn key_owners(path: &Path) -> TrustedOwners {
     let uid = privileges::current_uid();
-    // An ordinary user can stage the system's files for an image.
+    // An ordinary user's own file counts as private even at a system path. The user may be preparing a system image.
     let is_users_file = uid != 0 && privileges::is_owned_by_current_user(path);
     if !is_users_file && is_system_key_path(path) {
         return TrustedOwners::system();
@@ -70,7 +71,7 @@ fn key_owners(path: &Path) -> TrustedOwners {
 
 /// Explains an unusable key file. Never suggests chmod for a file that holds no key, such as /etc/passwd.
 fn unusable_key_failure(path: &Path, error: &ConfigFileError) -> Failure {
-    // The detail is `Some` if the file is not a key file. For access errors, `fix: None` shows that.
+    // The detail is `Some` if the file holds no valid key. A permission error implies that if it suggests no `fix`.
     let invalid_key_detail = match error {
         ConfigFileError::Key { error: KeyError::SameId { .. }, .. } => None,
         ConfigFileError::Key { error, .. } => Some(format!(" ({error})")),
