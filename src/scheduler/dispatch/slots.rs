@@ -1,8 +1,8 @@
-//! Chooses which of a user's queued jobs get a *launch process*, which looks for a host and starts the job there.
+//! Chooses which of a user's queued jobs may look for a host. The queue starts one process for each chosen job.
 //!
-//! Each process costs memory, so there are at most eight. If more jobs are ready to look for a host, four keep their
-//! processes and any resources set aside for them: the oldest of each *shape* (jobs that the same hosts can serve),
-//! then the second oldest, and so on. The others take turns, so that none waits behind jobs that cannot start.
+//! Each process costs memory, so there are at most eight. Four go to old jobs, which keep them so that they do not lose
+//! the resources that hosts are collecting for them. The other jobs take turns, so that none waits behind jobs that
+//! cannot start.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,16 +39,14 @@ struct LaunchOrder {
 
 /// Returns the jobs that should have a process. `candidates` are in the order of submission.
 pub(super) fn choose(candidates: &[LaunchCandidate], now: Timestamp) -> Vec<JobId> {
-    // The first job of each shape comes before the second of any.
+    // Put the first job of each shape before the second of any: `a1, a2, b1` becomes `a1, b1, a2`. The first four in
+    // this order count as the oldest.
     let mut counts = BTreeMap::<u64, usize>::new();
     let mut ranked_candidates: Vec<(usize, &LaunchCandidate)> = candidates
         .iter()
         .map(|job| (*counts.entry(job.shape).and_modify(|count| *count += 1).or_default(), job))
         .collect();
     ranked_candidates.sort_by_key(|(rank, _)| *rank);
-    // A job keeps its process if it is among the first four, or within its time slice. The remaining processes go to
-    // the rest of the first four, then to the other jobs without a process, and last to those whose time slice is over.
-    // Within each group, the job that was launched least recently, or never, comes first.
     let mut sort_keys: Vec<_> = ranked_candidates
         .into_iter()
         .enumerate()

@@ -1,10 +1,10 @@
-//! Remembers the failures of one command on each host, and decides what follows them.
+//! Decides what follows if a job fails to start on a host: try again, try other hosts, or give up. `run`, `workers`,
+//! `smarterSSH` and the queue of detached jobs all use it.
 //!
-//! `run`, `workers`, `smarterSSH`, the check at submission and the launch processes of the queue all use it.
+//! A host on which the job could not start is *excluded*: it is not asked for a while, or ever again.
 //!
-//! An *excluded* host is not asked at all, because the job could not start there. An *avoided* host has *declined* the
-//! job because the user's recent jobs failed there. It is used only if there are too few others. *Blame* says how
-//! certain it is that the host is at fault, and *evidence* means that similar jobs do better elsewhere.
+//! A host may also *decline* the job because the user's recent jobs failed there. That host is *avoided*: it is used
+//! only if there are too few others. Its *blame* for those failures is either suspected or confirmed.
 
 #[cfg(test)]
 mod tests;
@@ -19,7 +19,8 @@ use crate::model::{NodeId, Timestamp};
 /// Logins that may fail before a command gives up. A wrong password must not be tried on every host.
 pub const FAILED_LOGINS_MAX: usize = 3;
 
-/// The limit for `run --detach`. One refusal may be the host's fault, but more risk a ban.
+/// The same limit while `run --detach` submits a job. The first refusal may be one host's fault, so a second host is
+/// tried. Further logins could get the caller banned.
 const SUBMISSION_FAILED_LOGINS_MAX: usize = 2;
 
 /// How often a host may close the connection without a reason before that counts as a refusal.
@@ -138,7 +139,7 @@ struct HostFailures {
     excluded_until: Option<Timestamp>,
     has_been_reprobed: bool,
     avoided_until: Option<(Timestamp, Blame)>,
-    /// Whether similar jobs did better elsewhere when the host was chosen despite a suspicion.
+    /// Whether there is *evidence* against the host: similar jobs did better elsewhere while it was suspected.
     has_evidence: bool,
 }
 
@@ -151,7 +152,7 @@ impl StartPolicy {
         self.mode
     }
 
-    /// Records a failure. `may_wait` says whether the job's wait limit allows a later attempt.
+    /// Records a failure and decides what to do. `may_wait` says whether the job's wait limit allows a later attempt.
     pub fn next_step(&mut self, host: NodeId, failure: StartFailure, may_wait: bool) -> NextStep {
         let counts = self.hosts.entry(host).or_default();
         let is_within = |count: &mut u32, limit| {
@@ -159,8 +160,8 @@ impl StartPolicy {
             *count <= limit
         };
 
-        // Some failures count as temporary: a host's first few disconnections or failures to hold its grant, and failed
-        // lookups if the job is queued or has already run somewhere.
+        // First, treat some failures as temporary: a host's first few disconnections or failures to hold its grant, and
+        // failed lookups if the job is queued or has already run somewhere.
         let failure = match failure {
             StartFailure::Disconnected if is_within(&mut counts.disconnects, UNEXPLAINED_DISCONNECTS_MAX) => {
                 StartFailure::Temporary
@@ -241,7 +242,6 @@ impl StartPolicy {
         }
     }
 
-    /// Notes that similar jobs do better elsewhere, which ranks `host` behind other suspected hosts.
     pub(super) fn record_evidence(&mut self, host: NodeId) {
         self.hosts.entry(host).or_default().has_evidence = true;
     }
@@ -289,11 +289,11 @@ impl StartPolicy {
         !self.has_login_failed(host) && self.hosts.get(&host).is_none_or(|counts| counts.faults == 0)
     }
 
-    /// Whether a job on this machine should start without ssh after `failure`. Its login is optional: it only lets a
-    /// detached job outlive the submitting session.
+    /// A detached job logs in even to this machine, so that it outlives the submitting session. Returns whether the job
+    /// should start without ssh instead, after that login ended in `failure`.
     pub fn gives_up_local_login(&self, failure: StartFailure, can_prompt: bool) -> bool {
         match failure {
-            // Keep the login only during `run --detach`, and only if ssh can prompt the user.
+            // The login can still succeed if the user is submitting the job and can answer a prompt.
             StartFailure::Refused | StartFailure::UnknownHostKey => !(self.mode == StartMode::Submission && can_prompt),
             // sshd may only be busy.
             StartFailure::Disconnected => false,
@@ -356,8 +356,8 @@ impl StartPolicy {
         culprits.first().map_or(Ok(()), |host| Err(*host))
     }
 
-    /// Those of `hosts` that a job on `count` hosts can do without, because enough others, even busy ones, have less
-    /// blame.
+    /// Those of `hosts` that a job on `count` hosts should avoid, because enough others have less blame. Busy hosts
+    /// count too.
     ///
     /// From best to worst, a host has no blame, is suspected, is suspected with evidence, or is confirmed. Of a
     /// blameless, a suspected and a confirmed host, a job on two hosts avoids only the last.
@@ -372,8 +372,10 @@ impl StartPolicy {
         hosts.iter().copied().filter(|host| rank(*host) > *tolerated).collect()
     }
 
-    /// Whether `host` may decline a job that needs `count` of `hosts`. A blameless host may if enough others remain. A
-    /// blamed host was chosen for lack of better ones, so it may only if evidence has since made the job avoid it.
+    /// Whether `host` may decline a job that needs `count` of `hosts`.
+    ///
+    /// A blameless host may decline if enough others remain. A blamed host normally may not, because the job chose it
+    /// for lack of better ones. The exception is a host that the job avoids and has evidence against.
     pub fn may_decline(&self, now: Timestamp, host: NodeId, hosts: &[NodeId], count: usize) -> bool {
         if self.failures(host).has_evidence && self.hosts_to_avoid(now, hosts, count).contains(&host) {
             return true;

@@ -1,10 +1,11 @@
-//! Decides whether a host should decline a user's next job, so that a broken host does not fail a whole series of jobs.
-//! `jobs::sweep` calls it on that host, with the user's recent jobs there.
+//! Keeps a broken host from failing a whole series of a user's jobs. `jobs::sweep` calls this on the job's host, to
+//! decide whether the host declines the job.
 //!
-//! Suppose that three jobs in a row (a *streak*) each fail on lab3 within a minute. That may be the user's own fault,
-//! so lab3 is only *suspected*, and declines for 75 s. Meanwhile similar jobs keep running on lab4, which the
-//! submitting side reports as *evidence* against lab3. A job that lab3 admits with evidence after the pause is a
-//! *trial*. If the trial fails too, the blame is *confirmed*, and lab3 declines for 3 minutes.
+//! After three quick failures in a row, the host declines jobs for 75 s if they could run elsewhere. The host is only
+//! *suspected*, because the failures may be the user's own mistake.
+//!
+//! After that pause, a job may bring *evidence*: its submitter reports that similar jobs work on other hosts. Such a
+//! job is a *trial*. If the trial fails too, the host's fault is *confirmed*, and the pauses get longer.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use crate::model::Timestamp;
 /// A job that fails sooner may have been failed by its host. One that runs longer shows that the host works.
 pub const QUICK_FAILURE_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// This many quick failures in a row make a streak.
+/// This many quick failures in a row are a *streak*.
 pub const STREAK_LENGTH_MIN: usize = 3;
 
 /// The pause without evidence. By its end, similar jobs on other hosts have failed quickly too, or have not.
@@ -35,8 +36,8 @@ const TRIAL_POLL_INTERVAL_MAX: Duration = Duration::from_secs(10);
 pub struct SweepJob {
     /// Whether the job could run elsewhere, so that this host may decline it.
     pub has_other_host: bool,
-    /// Set unless similar jobs are known to do better elsewhere. An older caller never sets it, so its failures always
-    /// count against the host.
+    /// Whether the job comes without evidence against this host. An older caller never sets this, so its jobs count as
+    /// bringing evidence.
     #[serde(default)]
     pub lacks_evidence: bool,
     /// Set if the caller knows of no streak here, and so has not looked for evidence.
@@ -71,8 +72,6 @@ pub struct Start {
 /// - A suspected host pauses for 75 s after the third failure, and after each one from the twelfth on.
 /// - A confirmed host pauses for 3 minutes after the failed trial, and four times as long after each further failure,
 ///   up to 4 hours.
-/// - While a job that started after the streak is running, others wait until it has run for a minute. Jobs without
-///   evidence need not wait if the host is only suspected and its pause is over.
 ///
 /// A running job between two failures separates them, so that a large host is not blamed for the few jobs of a burst
 /// that fail by themselves.
@@ -97,9 +96,11 @@ pub fn pause(starts: &[Start], now: Timestamp, job: SweepJob) -> Option<(Duratio
         None => (short_pause_end, Blame::Suspected),
     };
 
-    // The first three arms apply while a job runs after the streak, and the others while none does.
     match running.first().map(|trial| now.since(trial.started_at)) {
+        // A job that has run for a minute since the streak shows that the host works.
         Some(age) if age >= QUICK_FAILURE_TIME_MAX => None,
+        // Until then, other jobs wait for its result. The exception is a job without evidence, once a suspected host's
+        // pause is over.
         Some(_) if due_at <= now && blame == Blame::Suspected && job.lacks_evidence => None,
         Some(age) => Some((age.clamp(TRIAL_POLL_INTERVAL_MIN, TRIAL_POLL_INTERVAL_MAX), blame)),
         None if now < due_at => Some((due_at.since(now), blame)),

@@ -1,7 +1,7 @@
-//! Tells peers where this daemon's clients have just sent jobs (their *placements*), and reads the placements of peers.
+//! Keeps users on different machines from all choosing the same idle host.
 //!
-//! A new job takes about a minute to show in its host's load. Until then, all daemons count it as *pending* load there,
-//! so that they do not all choose the same idle host. A parallel job counts only briefly, because it may never start.
+//! A new job takes about a minute to show in its host's load. Each daemon therefore tells its peers where its clients
+//! have just sent jobs (their *placements*), and the peers add those jobs to the load. This file has both sides.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -27,7 +27,7 @@ const SUMMARIES_MAX: usize = 64;
 struct Entry {
     placed_at: Timestamp,
     target: NodeId,
-    /// Zero once a parallel job has had its time to start.
+    /// Zero once a parallel job has been withdrawn.
     jobs: u16,
     is_parallel: bool,
 }
@@ -58,7 +58,10 @@ impl RecentPlacements {
         !placements.jobs.is_empty() && self.take_report_token(now, IMMEDIATE_REPORT_BURST_MAX)
     }
 
-    /// Forgets old placements, and withdraws the slots of parallel jobs. Returns whether to send a report immediately.
+    /// Forgets old placements. Returns whether to send a report immediately.
+    ///
+    /// A parallel job, such as an MPI host file, may never start. It is therefore *withdrawn* after
+    /// `PARALLEL_START_TIME`: its entry stays, with a count of zero.
     pub fn expire(&mut self, now: Timestamp) -> bool {
         self.entries.retain(|entry| now.since(entry.placed_at) < PLACEMENT_ADVERTISE_DURATION);
 
@@ -89,8 +92,8 @@ impl RecentPlacements {
 
     /// Adds the recent placements to this host's facts.
     pub fn add_to_facts(&self, now: Timestamp, facts: &mut HostFacts) {
-        // The newest placements are listed with their ages, which is all that earlier versions read. If there are too
-        // many, a summary with one count per host is added.
+        // List the newest placements with their ages. If the list cannot hold them all, also add a summary with one
+        // count per host. Earlier versions read only the list.
         let mut listed = Vec::new();
         let mut job_count = 0;
         let mut jobs_by_host: BTreeMap<NodeId, f64> = BTreeMap::new();
@@ -138,8 +141,8 @@ pub fn remote_pending_jobs<'a>(
     hosts: impl Iterator<Item = NodeId> + Clone,
 ) -> BTreeMap<NodeId, f64> {
     let mut jobs_by_host = BTreeMap::new();
-    // Use a peer's summary if it has one, up to `SUMMARIES_MAX`, and otherwise its list. A withdrawn parallel job has a
-    // count of zero, but still counts as `TRACE_JOB_COUNT`, so that an equally good host is preferred.
+    // A withdrawn job arrives with a count of zero. It counts as a tenth of a job (`TRACE_JOB_COUNT`), so that an
+    // otherwise equal host is preferred in case the job starts late.
     let mut summary_count = 0;
     for (placements, report_age) in reports {
         if let Some(summary) = &placements.summary

@@ -1,4 +1,7 @@
-//! Selects the addresses that `peermon dns-update` publishes. The comment above [`DnsSelection::choose`] lists every step.
+//! Chooses the hosts to which `peermon dns-update` points a DNS name, so that logins to that name reach idle hosts.
+//!
+//! The name gets the best hosts, but a published host stays while it is nearly as good as its replacement. This file
+//! also decides whether the daemon's host table is too unreliable to publish from.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -15,7 +18,8 @@ use crate::model::{HostState, HostView, NetworkList, NodeId, SeededRng, is_adver
 /// The size from which a host counts as a server.
 pub const SERVER_CPUS_MIN: u32 = 32;
 
-/// The limits if `count` is `None`.
+/// The limits if `count` is `None`. More IPv6 addresses would overflow an answer of 512 bytes, and a client needs a
+/// second address if the first host fails.
 const AUTOMATIC_COUNT_MAX: usize = 16;
 const AUTOMATIC_COUNT_MIN: usize = 2;
 
@@ -36,7 +40,8 @@ pub enum AddressFamilies {
 pub struct DnsSelection {
     /// The number of hosts, or `None` to choose it automatically.
     pub count: Option<usize>,
-    /// A published host is kept while its cost exceeds the tie limit of the worst replacement by at most this fraction.
+    /// The fraction by which a published host may be worse than its replacement, on top of the tie tolerance. Under
+    /// `balanced`, with 0.15, a tolerance of 0.1 and a replacement that costs 0.3, the host may cost up to 0.46.
     pub hysteresis: f64,
     /// The address families.
     pub families: AddressFamilies,
@@ -48,7 +53,7 @@ impl DnsSelection {
     /// The default of `--hysteresis`: 15%.
     pub const DEFAULT_HYSTERESIS: f64 = 0.15;
 
-    /// The number of hosts in PeerMon 1.1. Without a count, `balanced` starts from it and the other policies keep it.
+    /// The number of hosts in PeerMon 1.1. It is the default, except that `balanced` adapts it to the lab.
     pub const BASE_COUNT: usize = 5;
 
     /// The addresses to publish for `host`: the first suitable one of each family. The advertised address comes first,
@@ -70,7 +75,8 @@ impl DnsSelection {
         v4.into_iter().chain(v6).collect()
     }
 
-    /// Excludes the hosts that have no address to publish, and those without sshd unless no other is left.
+    /// Excludes the hosts that have no address to publish. Hosts without sshd are excluded too unless no other is left,
+    /// because a client cannot tell which address is the last resort.
     pub fn exclude_unpublishable_hosts(&self, ranking: &mut Ranking<'_>) {
         // An unusable address cannot be published either, so both cases get the same reason.
         for (_, reason) in ranking.excluded.iter_mut().filter(|(_, reason)| *reason == ExclusionReason::UnusableAddress)
@@ -86,39 +92,23 @@ impl DnsSelection {
 
     /// The hosts that the name should point to, given the currently `published` addresses.
     ///
-    /// This is the whole rule under `balanced`. It starts from the costs of [`super::rank()`].
+    /// These are the steps under the `balanced` policy. They use the costs of [`super::rank()`], where lower is better.
+    /// Hosts with nearly equal costs are *tied*.
     ///
-    /// 1. [`Self::exclude_unpublishable_hosts`] has removed the hosts without an address to publish. It has also removed those
-    ///    whose sshd is down, unless no other is left: a client cannot tell which address is the last resort.
-    /// 2. Of hosts that share their addresses, only the first counts, because the others would add nothing to the name.
-    /// 3. Hosts are tied as for a login, but with the cheapest host that can be published. A host that misses the tie
-    ///    only by a *stray load*, of at most half a task per CPU, is tied too, and those tasks count as users. This
-    ///    does not apply to a *server*, a host with at least 32 CPUs after the ranking has capped implausible counts:
-    ///    at a load of 30 it would beat idle desktops, which the next few logins fill sooner.
-    /// 4. Without a count, the name gets half of the hosts that are tied for best. They are enough for a rush of logins, and the
-    ///    other half waits for its turn. Fractions are rounded up, and these limits apply in order:
-    ///    - at least 5, as in PeerMon 1.1, and at most 16, because more IPv6 addresses would overflow an answer of 512 bytes;
-    ///    - the current size if it is within an eighth, because the number of tied hosts wavers with the load. A name that has
-    ///      lost a host must change anyway, and does not keep its size;
-    ///    - at most half of all hosts, so that a small lab has a waiting half too. This applies only if a host counts its
-    ///      users, because that half would otherwise never get its turn;
-    ///    - at least 2, because a client needs a second address if the first host fails.
-    /// 5. Up to half of the places are reserved for servers that are tied for best and not much slower than the fastest host.
-    ///    An idle server has room for its share of a class, however many sessions were forgotten on it.
-    /// 6. One order of all hosts decides both which servers those are and which hosts get the other places. Of the hosts
-    ///    that are tied with the cheapest remaining one, that with the fewest users per CPU comes next. These count as users too:
-    ///    - three more logins, which a published host can expect until the next update;
-    ///    - stray tasks and a lower clock, as for a login.
+    /// 1. The caller has applied [`Self::exclude_unpublishable_hosts`].
+    /// 2. Of hosts that share their addresses, only the first counts.
+    /// 3. Hosts are tied with the cheapest one as for a login. This forgives a few *stray* tasks, up to half a task per
+    ///    CPU, but not on a *server* (32 CPUs or more). At a load of 30, a server would otherwise beat idle desktops.
+    /// 4. Unless `count` is set, `automatic_count` decides how many hosts the name gets.
+    /// 5. Up to half of the places go to servers that are tied for best and not much slower than the fastest host. An
+    ///    idle server has room for its share of a class, however many sessions were forgotten on it.
+    /// 6. Servers and other hosts are both taken by cost. Of tied hosts, the one with the fewest users per CPU comes
+    ///    first. Stray tasks, a lower clock and three expected logins count as further users, but pending jobs do not.
+    ///    Equal hosts are ordered by whether their report is late and then by id, so that a quiet lab keeps its name.
+    /// 7. A published host that would lose its place keeps it if it is nearly as good as its replacement. Noise
+    ///    therefore does not change the name.
     ///
-    ///    Pending jobs add only to the cost. Equal hosts are ordered by whether their report is late and then by id, not by
-    ///    chance, so that a quiet lab keeps its name.
-    /// 7. A published host keeps its place, so that noise does not change the name, if both of these hold:
-    ///    - its cost, in which a stray load counts, is within the tolerance and the hysteresis of the costliest addition's;
-    ///    - it has no more users per CPU, counting its clock, than that addition and than the first host without a place. The
-    ///      second comparison is needed because the addition may be a server with many users.
-    ///
-    /// Other policies replace steps 3 to 6 with the order of the ranking, and default to five hosts. In step 7 they compare only
-    /// costs: `cpu` and `mem` without the hysteresis, and `random` not at all.
+    /// Other policies replace steps 3 to 6 with the order of the ranking.
     #[must_use]
     pub fn choose<'a>(
         &self,
@@ -141,7 +131,7 @@ impl DnsSelection {
         };
 
         let published_count = deduplicated_hosts.iter().filter(|ranked| is_published(ranked)).count();
-        // The name's current size counts in step 4 only if every published address is still eligible.
+        // A name that has lost a host must change anyway, so step 4 then ignores its current size.
         let current_count = published.is_subset(&seen).then_some(published_count);
         let count = self.order_for_name(policy, &mut deduplicated_hosts, current_count);
 
@@ -149,8 +139,9 @@ impl DnsSelection {
         let (mut chosen, mut additions): (Vec<_>, Vec<_>) = best.iter().copied().partition(is_published);
         let mut published_hosts_to_remove: Vec<RankedHost<'a>> = rest.iter().copied().filter(is_published).collect();
 
-        // Step 7. Each published host that would be removed, cheapest first, may displace the costliest remaining
-        // addition. `rest[0]` is the first host without a place.
+        // Step 7. A published host may displace the costliest addition if its cost is low enough. It must also have no
+        // more users per CPU than that addition, counting its clock. The addition may be a server with many users, so
+        // the host is also compared with `rest[0]`, the first host without a place.
         additions.sort_by(compare_by_cost);
         published_hosts_to_remove.sort_by(compare_by_cost);
         for removal in published_hosts_to_remove {
@@ -215,17 +206,22 @@ impl DnsSelection {
     }
 }
 
-/// Step 4 of [`DnsSelection::choose`], for `hosts` in cost order.
+/// How many of `hosts`, which are in cost order, the name gets.
+///
+/// It gets half of those that are tied for best, rounded up: 10 of 20. They are enough for a rush of logins, and the
+/// other half waits for its turn.
 fn automatic_count(hosts: &[RankedHost<'_>], tie_tolerance: f64, current_count: Option<usize>) -> usize {
     let tied_count = hosts.iter().filter(|ranked| is_tied(ranked, &hosts[0], tie_tolerance)).count();
     let mut count = tied_count.div_ceil(2).clamp(DnsSelection::BASE_COUNT, AUTOMATIC_COUNT_MAX);
 
+    // The number of tied hosts wavers with the load, so keep the current size if it is within an eighth.
     if let Some(current_count) = current_count
         && current_count.abs_diff(count) <= count.div_ceil(8)
     {
         count = current_count.clamp(DnsSelection::BASE_COUNT, AUTOMATIC_COUNT_MAX);
     }
 
+    // Leave half of a small lab waiting too. That half would never get its turn if no host counted its users.
     if hosts.iter().any(|ranked| UserPresence::people(ranked.host).is_some()) {
         count = count.min(hosts.len().div_ceil(2));
     }
@@ -290,7 +286,8 @@ impl DaemonHealth {
             return Ok(());
         }
 
-        // A collector does not stand for a worker that shares its address.
+        // Ignore hosts that only monitor (collectors). A host that accepts work may share their address, and still be
+        // unknown.
         let known_hosts = || hosts.iter().filter(|host| !host.collector && host.load1_hundredths.is_some());
         let is_known =
             |address: &IpAddr| known_hosts().any(|host| host.address == *address || host.addresses.contains(address));

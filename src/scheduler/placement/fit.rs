@@ -16,9 +16,10 @@ use crate::model::{HostView, NodeId};
 /// [`Fit::contention`] if every task has a CPU.
 const UNCONTENDED: u64 = 1_000;
 
-/// A host with at most this many cores is *tiny*. In a request for a number of hosts without fixed slots, it comes
-/// after a host with eight CPUs and one task too many, because it would shrink the job by more than a stray process
-/// slows it.
+/// A host with at most this many cores is *tiny*.
+///
+/// If the user asks for a number of hosts without fixing their slots, a tiny host shrinks the job. That costs more than
+/// one stray process does, so the host counts as just worse than 9 tasks on 8 CPUs.
 const TINY_HOST_CORES_MAX: u32 = 2;
 const TINY_HOST_CONTENTION: u64 = UNCONTENDED * 9 / 8 + 1;
 
@@ -41,11 +42,11 @@ struct Fit {
     is_tiny_and_slow: bool,
     /// Whether some rank gets no idle core.
     shares_cores: bool,
-    /// The contention if [`Room::usually_busy`] comes true.
+    /// The contention if tasks that may only be pausing resume. See [`Room::usually_busy`].
     usual_contention: u64,
     has_pending_work: bool,
-    /// The speed class (0 for the fastest clock), plus one for each doubling of the hosts that the job needs at this
-    /// many ranks each. For 32 ranks, an offer of 16 adds 1, and an offer of 4 adds 3.
+    /// Prefers fast clocks and large offers. Each step down from the fastest clock adds 1, and so does each doubling of
+    /// the hosts needed. For 32 ranks, an offer of 16 adds 1, and an offer of 4 adds 3.
     slowness: u32,
     /// Pending work decays, so this prefers the host that was least recently in a host file, whose job may yet start.
     pending_hundredths: u32,
@@ -203,8 +204,10 @@ fn choose_hosts<'a>(rooms: &[Room<'a>], count: usize, slots: SlotsPerHost) -> Sl
     SlotAssignment::of_first_hosts(offers.iter().map(|offer| rooms[offer.index].whole), count)
 }
 
-/// Takes the best offer until `total` is reached. With `may_split_hosts`, a host offers its slots in parts, and each
-/// part that is taken makes way for the next. Otherwise it offers all at once.
+/// Takes the best offers until they add up to `total` slots.
+///
+/// With `may_split_hosts`, a host offers its slots in parts instead of all at once. With `is_exact`, the last offer is
+/// cut so that the total is not exceeded.
 fn choose_slots<'a>(rooms: &[Room<'a>], total: u32, may_split_hosts: bool, is_exact: bool) -> SlotAssignment<'a> {
     let mut assigned = vec![0; rooms.len()];
     let mut order = Vec::new();
@@ -217,8 +220,7 @@ fn choose_slots<'a>(rooms: &[Room<'a>], total: u32, may_split_hosts: bool, is_ex
         if offer.slots < room.whole.rank_count() {
             offers.push(Reverse(room.offer(offer.index, room.next_slot_count(offer.slots))));
         }
-        // If this offer fits badly, an unused host may fit better when it takes only the slots that are still missing.
-        // That host then completes the job.
+        // If this offer fits badly, an unused host may fit better by taking only the missing slots.
         if is_exact && !may_split_hosts && (offer.fit.contention > UNCONTENDED || offer.fit.has_scarce_memory) {
             offer = offer_for_remainder(rooms, &assigned, shortfall).map_or(offer, |other| other.min(offer));
         }

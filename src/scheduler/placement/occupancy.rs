@@ -1,9 +1,7 @@
-//! Estimates which of equally loaded hosts will be fastest once their users compute.
+//! Orders hosts with nearly equal loads by how crowded they are, for logins and the DNS name.
 //!
-//! Users who only edit add no load, so the load alone would send a whole class to the same few hosts.
-//!
-//! Ranking therefore compares their *occupancy*: users per CPU, plus a penalty for each *speed class*, which is a step
-//! of 15% down from the fastest clock. *Stray tasks*, a little load beyond that of the best host, count as users.
+//! Users who only edit add no load, so the load alone would send a whole class to the same few hosts. Such hosts are
+//! therefore compared by their *occupancy*: the users per CPU, plus a penalty for a lower clock.
 
 use std::ops::RangeInclusive;
 
@@ -15,7 +13,8 @@ use crate::model::{HostView, SeededRng};
 /// Firmware and hypervisors sometimes report clocks that no CPU in a lab has.
 const PLAUSIBLE_MHZ: RangeInclusive<u32> = 800..=6_500;
 
-/// The maximum clock is a rough measure, so one of at least this share of another counts as equally fast.
+/// The maximum clock is a rough measure, so hosts are put in *speed classes*. Class 0 reaches down to this share of the
+/// fastest clock, class 1 to this share of that, and so on.
 const SIMILAR_CLOCK_PERCENT: u32 = 85;
 
 /// Occupancy counts thousandths of a user per CPU.
@@ -37,6 +36,7 @@ impl RankedHost<'_> {
         self.users_per_cpu + self.speed_class * OCCUPANCY_PER_SPEED_CLASS
     }
 
+    /// *Stray tasks* are a little load beyond that of the best host. Each counts as a user.
     fn stray_tasks_per_cpu(&self) -> u32 {
         self.stray_tasks.unwrap_or(0).saturating_mul(USER) / self.cores.max(1)
     }
@@ -61,17 +61,18 @@ pub(super) fn set_users(hosts: &mut [RankedHost<'_>]) {
     }
 }
 
-/// The lower quartile of the users per CPU. Taken over the hosts that are tied for best, it is the `users_per_cpu_min`
-/// of `after_login`.
+/// The lower quartile of the users per CPU.
 pub(super) fn lower_quartile<'a>(hosts: impl Iterator<Item = &'a RankedHost<'a>>) -> u32 {
     let mut users: Vec<u32> = hosts.map(|ranked| ranked.users_per_cpu).collect();
     users.sort_unstable();
     users.get(users.len() / 4).copied().unwrap_or(0)
 }
 
-/// The key that orders tied hosts for a login: whether the host is *full*, and then its occupancy with pending work and
-/// one more login. A host is full if each physical core has a user or a pending job. No host counts as emptier than
-/// `users_per_cpu_min`, because it may be empty only because it refuses logins.
+/// The key that orders hosts for a login, lowest first: whether the host is *full*, and then its occupancy with pending
+/// jobs and the new user. A host is full if each physical core has a user or a pending job.
+///
+/// No host counts as emptier than `users_per_cpu_min`, the lower quartile of the best hosts. An empty host may be empty
+/// only because it refuses logins.
 pub(super) fn after_login(ranked: &RankedHost<'_>, users_per_cpu_min: u32, rng: &mut SeededRng) -> (bool, u32) {
     let users_per_cpu = (ranked.users_per_cpu + ranked.stray_tasks_per_cpu()).max(users_per_cpu_min);
     let ranked = RankedHost { users_per_cpu, ..*ranked };
@@ -85,13 +86,11 @@ pub(super) fn after_login(ranked: &RankedHost<'_>, users_per_cpu_min: u32, rng: 
     // A full host's clock is ignored. Its extra half user favours the larger of such hosts.
     let present = if is_full { (users.min(COUNTED_USERS_MAX) + USER / 2) / cpus } else { ranked.occupancy() };
 
-    // The new user counts as a random fraction, so that simultaneous users choose different hosts. If that fraction is
-    // exponentially distributed, dividing it by the CPUs multiplies its rate by them, and the lowest of such values belongs to
-    // each host in proportion to its rate.
+    // The new user counts as a random fraction, so that simultaneous logins choose different hosts. The fraction is
+    // below one user, so that chance never outweighs a real one.
     //
-    // For a uniform u in [0, 1), -ln(1 - u) is exponential. u / (1 - k u) equals it to the first order, and needs no logarithm.
-    // k = 2/3 follows it closely up to u = 0.9, and ends at 3. Dividing by 3 keeps the fraction below one user, so that chance
-    // never outweighs a real one. The result is u / (3 - 2 u), here in thousandths.
+    // Its distribution is roughly exponential, because otherwise equal hosts then win in proportion to their CPUs. For
+    // a uniform u in [0, 1), u / (3 - 2 u) is close to the exponential -ln(1 - u) / 3, and needs no logarithm.
     let uniform = rng.number_below(USER as usize) as u32;
     let new_user = uniform * USER / (3 * USER - 2 * uniform);
     (is_full, present.saturating_add(pending.saturating_add(new_user) / cpus))

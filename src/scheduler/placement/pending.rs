@@ -1,10 +1,8 @@
-//! Tracks jobs that were sent to a host but do not show in its load yet.
+//! Counts jobs that were just sent to a host, so that the next command does not take that host for idle. Clients report
+//! these *placements* to their daemon, and ranking adds them to the load.
 //!
-//! After t seconds a placement counts as e^(-t/60). This mirrors the rise of the kernel's 1-minute load average, so
-//! load + pending stays constant while the job starts.
-//!
-//! A request with several jobs on one host, such as an MPI host file, is a *parallel job*. It may run for seconds or
-//! never, so it counts in full only for [`PARALLEL_START_TIME`]. After that, the host's run queue shows it if it runs.
+//! After t seconds a job counts as e^(-t/60). This mirrors the rise of the kernel's 1-minute load average, so the load
+//! plus this count stays constant while the job starts.
 //!
 //! Users can report jobs that they never start, so the effect of one user's placements on other users is capped.
 //! docs/security.md lists the limits.
@@ -15,10 +13,12 @@ use std::time::Duration;
 use crate::facts::recent_load;
 use crate::model::{HostView, NodeId, Timestamp};
 
-/// A pending job decays with the time constant of the kernel's 1-minute load average.
+/// The time constant of the kernel's 1-minute load average.
 const DECAY_TIME_CONSTANT: Duration = Duration::from_secs(60);
 
-/// The time for a launcher to log in, and for the run queue's average to show its ranks.
+/// How long a *parallel job* counts in full: a request with several jobs on one host, such as an MPI host file.
+///
+/// Such a job may run for seconds or never. This time lets it log in and start, and the host's run queue then shows it.
 pub const PARALLEL_START_TIME: Duration = Duration::from_secs(12);
 
 /// After `PARALLEL_START_TIME`, a parallel job counts as at most this many jobs on a host. The next job then prefers an
@@ -38,8 +38,8 @@ const OTHER_USERS_JOBS_PER_CORE_MAX: f64 = 1.0;
 const JOB_TOKEN_BUCKET_CAPACITY: f64 = 16.0;
 const JOB_TOKEN_REFILL_PERIOD: Duration = Duration::from_secs(60);
 
-/// A parallel job that exceeds the bucket still counts in full, up to about this many per user and minute. Attempts
-/// beyond that count towards the limit too, so a continuing flood gets only the bucket.
+/// A request for several jobs is *large* if it exceeds the token bucket. About this many per user and minute still
+/// count in full. Further ones use up the limit too, so a continuing flood gets only the bucket.
 const LARGE_JOBS_PER_MINUTE_MAX: f64 = 4.0;
 
 /// Minimum time between two placement requests of one client.
@@ -83,7 +83,8 @@ impl ClientProcess {
     /// Marks a number that stands for a Unix connection. Process ids and the numbers of TCP clients are lower.
     const UNIX_CONNECTION: u64 = 1 << 33;
 
-    /// The same user under another process number, which has its own rate limit.
+    /// A second identity with its own rate limit. The daemon records a host that it chose for the client under this
+    /// identity, so that the client can still report another host at once.
     #[must_use]
     pub fn alias(self) -> Self {
         Self { process: !self.process, ..self }
@@ -141,7 +142,7 @@ struct DecayingCount {
     is_parallel: bool,
 }
 
-/// Applies the decay for the elapsed time.
+/// What is left of `jobs` after `elapsed`.
 #[must_use]
 pub fn decay(jobs: f64, elapsed: Duration) -> f64 {
     jobs * (-elapsed.div_duration_f64(DECAY_TIME_CONSTANT)).exp()
@@ -188,7 +189,6 @@ impl UserJobs {
     }
 }
 
-/// One user.
 #[derive(Clone, Debug, Default)]
 struct UserState {
     clients: BTreeMap<u64, Timestamp>,
@@ -204,10 +204,9 @@ impl UserState {
         Self { job_tokens: JOB_TOKEN_BUCKET_CAPACITY, refilled_at: now, ..Self::default() }
     }
 
-    /// Whether `placements`, which exceed the token bucket, still count in full for other users. They must be a
-    /// parallel job of plausible size, from a user who has reported few such jobs lately.
+    /// Whether `placements`, which exceed the token bucket, still count in full for other users. They must be several
+    /// jobs, plausible for their hosts' sizes, and the user must have made few large requests lately.
     fn admit_large_job(&mut self, now: Timestamp, placements: &[PlacedJobs]) -> bool {
-        // Here, one slot on each of several hosts counts as a parallel job too.
         let is_parallel = placements.len() > 1 || placements.iter().any(|placed| placed.count > 1);
         let is_plausible = placements.iter().all(|placed| f64::from(placed.count) <= job_cap_for_owner(placed.cores));
         if !is_parallel || !is_plausible {
@@ -269,8 +268,6 @@ impl PendingJobs {
         }
 
         self.prune_negligible_job_counts(now);
-        // If any host gets several slots, the whole request counts in full only for `PARALLEL_START_TIME`. With one
-        // slot per host, it decays like single jobs.
         let is_parallel = placements.iter().any(|placed| placed.count > 1);
         for placed in &placements {
             let jobs = self

@@ -1,4 +1,7 @@
-//! Orders the eligible hosts by cost.
+//! Orders the hosts from best to worst, for the commands that choose or list hosts.
+//!
+//! Each host gets a *cost*, and the cheapest comes first. Hosts with nearly equal costs are *tied*, and are reordered
+//! so that users spread out.
 
 use std::cmp::Ordering;
 use std::net::IpAddr;
@@ -25,13 +28,14 @@ pub struct RankedHost<'a> {
     /// The core count, capped at 8 times the median of the eligible hosts in case it is false. `classic` applies no
     /// cap.
     pub cores: u32,
-    /// A second cost by which the host can be tied. It ignores advantages of mere size. Only `balanced` sets it.
+    /// The cost without the advantage of being large, which lets a smaller idle host tie with a larger one. Only
+    /// `balanced` sets it.
     pub tie_cost: Option<f64>,
     /// 0 if the clock is similar to the highest or does not matter, and one more for each step down.
     pub speed_class: u32,
     /// Thousandths of a user per CPU. Only `balanced` sets it.
     pub users_per_cpu: u32,
-    /// Set if the host is tied for best only because its tasks beyond the best host's load count as this many users.
+    /// The host's tasks beyond the best host's load, if they were forgiven to tie it for best (step 6 of `rank`).
     pub stray_tasks: Option<u32>,
 }
 
@@ -117,20 +121,15 @@ impl<'a> Ranking<'a> {
 /// 2. Hosts whose sshd is down come last: they have no load, but nobody can log in.
 /// 3. Cores are capped at a multiple of the median, in case a host overstates them.
 /// 4. The others are sorted by [`Cost`], which rises with load, pending work, a console user and scarce memory.
-/// 5. Each place goes to a host that is *tied* with the cheapest remaining one, so that users spread out. A host is
-///    tied if its cost is within the tolerance, or if it is much faster and has an idle core. It is also tied if it
-///    costs more only for its size, unless it is among the smallest and no faster.
+/// 5. Each place goes to a host that is tied with the cheapest remaining one: its cost is within the tolerance. A
+///    costlier host can be tied too if it is merely smaller, or if it is much faster and has an idle core.
 /// 6. For logins, a host is also tied for best if only *stray tasks* keep it out: up to half a task per CPU more than
 ///    the cheapest host has. The user computes later, when those may have ended.
 /// 7. Of tied hosts, those with a late report come last, because they may have crashed.
-/// 8. Of the rest, those with a user or pending job for each physical core come last. Their clocks are ignored, and so
-///    are users beyond a limit, who are mostly forgotten sessions.
-/// 9. Then the fewest users per CPU come first, because users who only edit add no load until they compute. Further
-///    logins of a shared account, pending jobs, stray tasks and a lower clock all count as users. So does a random
-///    fraction of the new user, so that simultaneous logins choose different hosts.
-///
-/// In steps 8 and 9, a host that cannot count users is average. No host counts as emptier than the lower quartile of
-/// those tied for best in step 5, because it may be empty only because it refuses logins.
+/// 8. Of the rest, those with a user or pending job for each physical core come last.
+/// 9. Then the fewest users per CPU come first, because users who only edit may compute later. Further logins of a
+///    shared account, pending jobs, stray tasks and a lower clock count as users too. A small random amount makes
+///    simultaneous logins choose different hosts.
 ///
 /// A login cannot see whether ssh succeeds, so its launcher then demotes two kinds of host. The host that the user has just
 /// tried moves behind the others that are tied for best, and hosts that have refused the user's jobs move to the end.
@@ -175,7 +174,8 @@ pub fn rank<'a>(hosts: &'a [HostView], criteria: &SelectionCriteria, seed: u64) 
         ties::set_tie_costs(&mut hosts);
     }
 
-    // No host counts as emptier than `users_per_cpu_min` in steps 8 and 9. Compute it before step 6 ties further hosts.
+    // An empty host may be refusing logins, so no host counts as emptier than the lower quartile of the best. Compute
+    // that before step 6 ties further hosts.
     let tied_for_best = hosts.iter().filter(|ranked| ties::is_tied(ranked, &hosts[0], tolerance));
     let users_per_cpu_min = occupancy::lower_quartile(tied_for_best);
     if criteria.counts_stray_load {

@@ -113,11 +113,10 @@ pub fn assign_slots<'a>(ranked: &[RankedHost<'a>], request: SlotRequest, slots: 
     SlotAssignment { hosts, shortfall }
 }
 
-/// Like [`assign_slots`], but gives each host the same number of CPUs, and skips hosts that are too small for that
-/// share.
+/// Like [`assign_slots`], but gives each host the same number of CPUs, for formats that require it.
 ///
-/// It considers one more of the ranked hosts at a time, until the total is met. For exactly 12 CPUs, hosts with 8, 2
-/// and 6 give 6 each on the first and the third.
+/// It tries the best host alone, then the best two, and so on, until some of them meet the total. For exactly 12 CPUs,
+/// hosts with 8, 2 and 6 give 6 each on the first and the third. The second is too small for that share.
 #[must_use]
 pub fn assign_equal_slots<'a>(
     ranked: &[RankedHost<'a>],
@@ -134,7 +133,7 @@ pub fn assign_equal_slots<'a>(
     let mut sizes: Vec<u32> = Vec::new();
     for candidate in candidates.clone() {
         sizes.insert(sizes.partition_point(|size| *size >= candidate.rank_count()), candidate.rank_count());
-        // Try the `count` largest hosts, each with a share that fits the smallest of them, whose size is `size`.
+        // Try the largest host, then the two largest, and so on. `size` is the smallest of those `count` hosts.
         for (count, &size) in (1_u32..).zip(&sizes) {
             // `Cpus` may exceed the total, so each host gives the full `size`. `CpusExactly` may not: for 12 CPUs, two
             // hosts of 8 give 6 each.

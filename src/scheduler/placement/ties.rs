@@ -1,17 +1,8 @@
-//! Decides which hosts are *tied* with the cheapest, and takes them in the caller's order of preference.
+//! Keeps small differences in cost from sending everyone to one host. Hosts that are about as good as the cheapest are
+//! *tied* with it, and the caller (`rank` or the DNS selection) says which of them it prefers.
 //!
-//! `rank` and the DNS selection use this, so that small differences in cost do not send everyone to one host. A host is
-//! tied in any of three ways, of which the last two apply only under `balanced`:
-//!
-//! - Its cost is within the tolerance of the cheapest host's.
-//! - Its *tie cost*, the cost without the advantages of mere size, is within the tolerance of the cheapest host's.
-//! - Only *stray tasks* keep it out: up to half a task per CPU more than the cheapest host has.
-//!
-//! The `balanced` cost is `(load + 1) / CPUs + 1 GiB / available memory`. An idle host with 16 CPUs and 16 GiB costs
-//! 0.125, and one with 8 CPUs and 4 GiB costs 0.375. That is beyond the default tolerance of 0.1, but both have a tie
-//! cost of 0.25.
-//!
-//! A host's *speed class* is 0 for the fastest clock, and one more for each step of 15% down.
+//! A host is tied if its cost is within a tolerance of the cheapest host's. The `balanced` policy can also tie a host
+//! that costs more only because it is smaller, or because it runs a few more tasks.
 
 use std::collections::BTreeMap;
 
@@ -21,14 +12,16 @@ use super::rank::RankedHost;
 use crate::facts::physical_cores;
 use crate::model::SeededRng;
 
-/// The smallest hosts get no tie cost, unless they are faster than the cheapest. Together they have at most this share
-/// of the CPUs of mostly idle hosts, so the larger ones have room for a class of students.
+/// The smallest hosts are not forgiven their size, unless they are faster than the cheapest. Hosts count as smallest
+/// while they have at most this share of the CPUs of mostly idle hosts. The larger hosts then still have room for a
+/// class of students.
 const SMALL_HOSTS_CPU_PERCENT: u64 = 20;
 
 /// The memory cost of 4 GiB. Most work fits in that, so more memory does not lower the tie cost.
 const SUFFICIENT_MEMORY_COST: f64 = 1.0 / 4.0;
 
-/// An idle core of a host that is this many speed classes faster is as good as a wholly idle host.
+/// A host is *much faster* than another if it is this many speed classes ahead. Each class is a step of 15% down from
+/// the fastest clock.
 pub(super) const MUCH_FASTER_CLASSES: u32 = 2;
 
 /// More load than this is no stray process: with two threads per core, it already occupies every core.
@@ -40,7 +33,11 @@ pub(super) fn is_tied(ranked: &RankedHost<'_>, cheapest: &RankedHost<'_>, tolera
         || ranked.tie_cost.zip(cheapest.tie_cost).is_some_and(|(cost, lowest)| cost <= lowest + tolerance)
 }
 
-/// Sets [`RankedHost::tie_cost`] for hosts in cost order.
+/// Sets [`RankedHost::tie_cost`], the cost without the advantage of being large, for hosts in cost order.
+///
+/// The `balanced` cost is `(load + 1) / CPUs + 1 GiB / available memory`. An idle host with 16 CPUs and 16 GiB costs
+/// 0.125, and one with 8 CPUs and 4 GiB costs 0.375. That is beyond the default tolerance of 0.1, but both have a tie
+/// cost of 0.25, and so are tied.
 pub(super) fn set_tie_costs(hosts: &mut [RankedHost<'_>]) {
     let Some(cheapest) = hosts.first().copied() else { return };
     let cores_min = smallest_needed_size(hosts);
@@ -56,7 +53,8 @@ pub(super) fn set_tie_costs(hosts: &mut [RankedHost<'_>]) {
     }
 }
 
-/// Sets [`RankedHost::stray_tasks`] for hosts in cost order, replacing any earlier values.
+/// Ties the hosts that only a few extra (*stray*) tasks keep out, by setting [`RankedHost::stray_tasks`]. `hosts` are
+/// in cost order.
 pub(super) fn set_stray_tasks(hosts: &mut [RankedHost<'_>], tolerance: f64) {
     let Some(cheapest) = hosts.first().copied() else { return };
     if tolerance == 0.0 || !matches!(cheapest.cost, Cost::Balanced { .. }) {
@@ -69,8 +67,7 @@ pub(super) fn set_stray_tasks(hosts: &mut [RankedHost<'_>], tolerance: f64) {
             continue;
         }
 
-        // The extra tasks are stray if they are few and the host would be tied without them. They are rounded, so that
-        // a host with a steady load at the limit does not come and go.
+        // The tasks are rounded, so that a host with a steady load at the limit does not come and go.
         let cpus = f64::from(ranked.cores);
         let excess_per_cpu = load_per_cpu(ranked) - load_per_cpu(&cheapest);
         let tasks = (excess_per_cpu * cpus).round();
@@ -109,7 +106,7 @@ fn smallest_needed_size(hosts: &[RankedHost<'_>]) -> u32 {
     0
 }
 
-/// The load that does not count against a much faster host, because it still has an idle core.
+/// The load that is forgiven because the host is much faster than the cheapest and still has an idle core.
 fn harmless_load_per_cpu(ranked: &RankedHost<'_>, cheapest: &RankedHost<'_>) -> f64 {
     if ranked.speed_class + MUCH_FASTER_CLASSES > cheapest.speed_class {
         return 0.0;
@@ -134,8 +131,8 @@ pub(super) fn order_ties<'a, K: Ord>(
     preference: impl Fn(&RankedHost<'a>, &mut SeededRng) -> K,
 ) -> Vec<RankedHost<'a>> {
     let mut by_cost = hosts.iter().map(|ranked| ranked.cost.total()).zip(0..).peekable();
-    // The hosts before `first_untied` are tied by cost from the start, as in an idle lab. Only the others need to be
-    // listed by tie cost and by stray tasks too.
+    // There is one list for each way to be tied: by cost, by tie cost and by stray tasks. The last two omit the hosts
+    // that are tied by cost from the start, which saves work in an idle lab.
     let first_untied = hosts.partition_point(|ranked| ranked.cost.total() <= hosts[0].cost.total() + tolerance);
     let mut by_tie_cost: Vec<(f64, usize)> =
         (first_untied..hosts.len()).filter_map(|index| Some((hosts[index].tie_cost?, index))).collect();

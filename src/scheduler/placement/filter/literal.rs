@@ -1,4 +1,5 @@
-//! The value on the right of a comparison. The type of the field on the left decides how it is read.
+//! Parses the value on the right of a comparison in a host filter, such as `4G` in `mem > 4G`. The name on the left
+//! decides how the value is read.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -57,7 +58,8 @@ fn parse_operand(name: &Identifier, comparison: Comparison, text: &str) -> Resul
     let number =
         |number: Option<f64>| number.map(Operand::Number).ok_or_else(|| ValueError::expected(text, "a number"));
 
-    // Free space is a size. Other non-field names accept any text, but `<` and `>` need a quantity.
+    // The name may be a directory's free space, a label or a custom fact instead of a built-in field. Labels and facts
+    // have no declared type, so any text is accepted, except that `<` and `>` need a quantity.
     let Some(field) = name.field() else {
         return match name {
             Identifier::FreeSpace(_) => bytes(),
@@ -75,8 +77,7 @@ fn parse_operand(name: &Identifier, comparison: Comparison, text: &str) -> Resul
         Unit::Age | Unit::Seconds => {
             duration::parse(text).map(|duration_value| Operand::Number(duration_value.as_secs_f64()))
         }
-        // The field `free` is compared as a number of directories. `free > 10G` probably means memory or one
-        // directory's space, so the error names both.
+        // `free > 10G` is a mistake, because the field `free` is a number of directories.
         Unit::NamedByteCounts if parse::number(text).is_none() => Err(ValueError::from_error(
             &"free counts the directories of sense.paths; the column FREE is the field mem, and a directory is free.NAME",
         )),

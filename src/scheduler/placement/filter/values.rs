@@ -1,4 +1,5 @@
-//! A host's value for a name in an expression, and its comparison with a literal.
+//! Evaluates one comparison of a host filter, such as `mem > 4G`: looks up the host's value for the name, and compares
+//! it with the literal on the right.
 
 use super::Comparison;
 use super::literal::{Literal, Operand};
@@ -73,7 +74,8 @@ impl HostValue {
         !matches!(self, Self::Unknown | Self::Absent)
     }
 
-    /// The truth of a name on its own: false for zero, for an empty field, for `false`, `no` and `off`, and for a missing label.
+    /// Evaluates a name that is used without a comparison. A zero or empty field is false, and so is a missing label. A
+    /// label or fact is false if it says `false`, `no` or `off`, and a fact also if its number is not positive.
     pub fn is_truthy(&self) -> Option<bool> {
         match self {
             Self::Unknown => None,
@@ -176,8 +178,10 @@ fn compare_text(text: &str, comparison: Comparison, literal: &Literal) -> Option
     }
 }
 
-/// Compares a label or fact, which has no declared type. If both sides have units, they must be of the same kind: `512m` is a
-/// size next to `2G` and a duration next to `2h`.
+/// Compares a label or fact, which has no declared type.
+///
+/// If one side is a plain number, the other may have any unit: `2h` is less than `8000`. Otherwise both must be sizes
+/// or both durations: `512m` is a size next to `2G`, and a duration next to `2h`.
 fn compare_as_quantities(text: &str, comparison: Comparison, other: &str) -> Option<bool> {
     let parse_both_operands = |parser: fn(&str) -> Option<f64>| parser(text).zip(parser(other));
     let (number, other) = if parse_plain_number(text).or(parse_plain_number(other)).is_some() {
