@@ -1,8 +1,8 @@
-//! Routes *claims* (reservation requests) and their answers between this daemon's clients, its ledger and its peers.
+//! Connects a daemon's clients with the hosts on which they want to reserve GPUs, CPUs or memory. The daemon passes
+//! every reservation request (a *claim*) and every answer through here.
 //!
-//! The `ledger` answers the claims on this host. The `forwarder` tracks those of local clients, and the `outbox` paces
-//! the ones that go to other hosts. Clients poll: the first call queues a claim for another host, and a later call
-//! collects the answer. A host *wakes* a refused client with an unsolicited `NotNow` that has `RETRY_NOW_BIT` set.
+//! This host's ledger answers a claim on this host at once. A claim on another host is queued for sending, and the
+//! client repeats its call until the answer has arrived.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::model::{Claim, ClaimAnswer, Message, NodeId, Timestamp};
 /// Period of expiry and process checks. The timer runs only while there are claims or reservations.
 const TICK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Minimum time between two requests to the sensor.
+/// Minimum time between two requests for a new GPU sample.
 const SAMPLE_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// Reservation state of one daemon. Call [`ReservationEndpoint::take_outgoing_messages`] after every change.
@@ -72,8 +72,9 @@ impl ReservationEndpoint {
     ) -> Option<(ClaimAnswer, AnswerDetails)> {
         let answer = self.forwarder.claim(now, outgoing, pid);
         self.route_claims(now, local_id);
-        // For a claim on this host, `route_claims` has just fetched the ledger's answer, so a second call collects it.
-        // The forwarder drops the acknowledgement of a cancellation (a count of zero), so that is made here.
+        // The forwarder's first call only queues a new claim. If the claim is for this host, the ledger has answered it
+        // by now, and a second call collects the answer. A cancellation (a count of zero) leaves no answer to collect,
+        // so it is acknowledged here.
         match answer {
             None if outgoing.host == local_id && outgoing.claim.count == 0 => {
                 Some((ClaimAnswer::Given(0), AnswerDetails::default()))
@@ -110,7 +111,8 @@ impl ReservationEndpoint {
         None
     }
 
-    /// Handles an answer without details from `host`, or a wake-up, which tells a refused client to ask again now.
+    /// Handles an answer without details from `host`. A `NotNow` with `RETRY_NOW_BIT` is a *wake-up*: the host sends it
+    /// unasked, to tell a refused client to ask again now.
     fn receive_answer(&mut self, host: NodeId, request: u64, answer: ClaimAnswer) {
         match (answer, RequestId::decode(request)) {
             (ClaimAnswer::NotNow(flags), Some(id)) if flags & RETRY_NOW_BIT != 0 => {

@@ -28,8 +28,8 @@ const ANSWER_LIFETIME: Duration = Duration::from_secs(3);
 /// its queue position.
 const OLD_CLIENT_REFUSAL_LIFETIME: Duration = Duration::from_millis(500);
 
-/// A client that repeats its claim gets the same refusal for this long without a datagram, unless the host wakes it.
-/// The host still gets three claims within its 10 s timeout for silent clients.
+/// How long a refusal may be repeated to a client without asking the host again. It is well below the 10 s after which
+/// a host skips a silent client.
 const REFUSAL_LIFETIME: Duration = Duration::from_millis(2_500);
 
 /// Claims in progress, by target host and request number.
@@ -81,8 +81,9 @@ impl OutgoingClaim {
 
     /// Whether this refusal may be repeated to the client without asking the host, which will send a wake-up.
     ///
-    /// The claim must have details, and be queued for GPUs or the job slot (the bits of `fitting`). The host must not
-    /// have said to retry soon, or that it could grant the request (a shortfall of zero).
+    /// That needs a claim with details that waits in the host's queue. A claim with an empty `fitting` mask only keeps
+    /// its position there, and does not qualify. The host must not have said to retry soon, or that it could grant the
+    /// request (a shortfall of zero).
     fn is_cacheable_refusal(&self, answer: ClaimAnswer, details: AnswerDetails) -> bool {
         let is_queued = self.details.is_some() && self.claim.waits && self.claim.fitting != 0;
         is_queued
@@ -159,7 +160,7 @@ impl ClaimForwarder {
         let is_grant = matches!(answer, ClaimAnswer::Given(1..));
         tracked_claim.was_granted |= is_grant;
 
-        // An acknowledged cancellation is forgotten. A claim's first answer is kept for its client.
+        // The pair says whether a cancellation was sent, and whether this answer acknowledges one.
         match (tracked_claim.outgoing.claim.count == 0, answer == ClaimAnswer::Given(0)) {
             (true, true) => {
                 self.claims.remove(&(host, request));

@@ -85,7 +85,8 @@ pub struct ReservationLedger {
     usage: UsageAccounts,
     /// The GPU time that each user may still waste. Nothing is set aside for a user who has none left.
     credits: GpuTimeCredits,
-    /// Pauses all setting aside once resources have been idle in vain for too long, initially 12 hours.
+    /// Counts how long resources have been set aside in vain. At a limit, initially 12 hours, it pauses all setting
+    /// aside.
     set_aside_limiter: SetAsideTimeLimiter,
 }
 
@@ -165,8 +166,8 @@ impl ReservationLedger {
         self.replan(now);
     }
 
-    /// Accounts for `duration` as if it had passed, but expires nothing. Simulations use this to skip a time in which
-    /// no grant, waiter or sample changes.
+    /// Adds `duration` to the users' shares and the idle times, but expires nothing. Simulations use this to skip a
+    /// time in which no grant, waiter or sample changes.
     pub fn fast_forward(&mut self, duration: Duration) {
         self.account_elapsed_time(duration);
         self.replan(self.updated_at);
@@ -203,8 +204,8 @@ impl ReservationLedger {
         self.usage.advance(elapsed);
         self.measured.advance(elapsed, self.reserved_resources().cpus.into());
 
-        // Only the first request with idle resources counts towards the limiter. If it causes a pause, the pause ends
-        // early once each of its awaited GPUs has been free. Its `set_aside_time` is refunded when its job arrives.
+        // Tell the limiter whether resources were idle, and for which request. If there are several, only the first
+        // counts. The limiter uses the request's size and the busy GPUs that it awaits to decide when to relax again.
         let first_set_aside_allotment = self.plan.allotments.iter().find(|(_, allotment)| allotment.is_set_aside);
         let set_aside_request = first_set_aside_allotment.map(|(index, allotment)| {
             let demand = &self.queue.entries[*index].request.demand;
@@ -215,13 +216,14 @@ impl ReservationLedger {
                 awaited_gpu_mask: if allotment.available.lacks_devices(demand) { busy_gpus } else { 0 },
             }
         });
+        // Remember the request's idle time, which the limiter forgives if the job arrives.
         if let Some((index, _)) = first_set_aside_allotment {
             self.queue.entries[*index].set_aside_time += elapsed;
         }
         self.set_aside_limiter.advance(elapsed, set_aside_request);
 
-        // Older clients, which name no user, get GPUs set aside on every host at once. They pay for the idle time from
-        // their credit.
+        // Older clients, which name no user, get GPUs set aside on every host at once. To limit that waste, the idle
+        // time is charged to their credit.
         for (index, allotment) in &self.plan.allotments {
             let entry = &mut self.queue.entries[*index];
             if allotment.is_set_aside && entry.request.user.name().is_none() {

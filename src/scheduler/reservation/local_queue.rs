@@ -116,13 +116,10 @@ struct Entry {
 }
 
 impl LocalQueue {
-    /// Registers all of `jobs` or none. More may follow, so turns are not assigned until another method is called. A
-    /// job that this client has already registered keeps its place, and gets the new shape.
+    /// Registers all of `jobs` or none, for the *runner*: the process that manages a user's detached jobs. A job that
+    /// this client has already registered keeps its place, and gets the new shape.
     ///
-    /// The client is the *runner*, the process that manages a user's detached jobs and decides their order. If only
-    /// another process has registered a job so far, the runner's submission time replaces that process's. This happens
-    /// after a restart of the daemon, if the child that launches the job registers first. Ages are in whole seconds, so
-    /// the child's time could put the job out of order.
+    /// More jobs may follow, so turns are not assigned until another method is called.
     pub fn enqueue(
         &mut self,
         time: ClockReadings,
@@ -307,7 +304,10 @@ impl UserQueue {
         key
     }
 
-    /// Changes the submission time of a job that only other processes have registered.
+    /// Gives a job the runner's submission time, if only other processes have registered the job.
+    ///
+    /// After a restart of the daemon, the runner's child may register the job first. Ages are in whole seconds, so the
+    /// child's time could put the job out of order.
     fn move_if_new_to_client(&mut self, token: ProcessToken, id: JobId, submitted: u64) {
         let Some(time) = self.submission_times.get_mut(&id) else { return };
         let Some(entry) = self.entries.remove(&(*time, id)) else { return };
@@ -340,7 +340,7 @@ impl UserQueue {
         self.needs_rescheduling = true;
     }
 
-    /// A process whose id is unknown counts as dead once it is silent.
+    /// Withdraws the registrations of dead processes. A process whose id is unknown counts as dead once it is silent.
     fn remove_dead_processes(&mut self, now: Timestamp, is_alive: impl Fn(u32) -> bool) {
         for process in self.processes.values_mut() {
             let is_silent = now.since(process.last_heard) > PROCESS_INACTIVITY_TIMEOUT;

@@ -7,10 +7,9 @@
 //! Smaller requests could overtake a large one for ever. A large request therefore chooses as many hosts as it needs,
 //! and asks them to *set resources aside*: to keep what becomes free idle until the request fits.
 //!
-//! A request for several hosts takes all or none, and returns its grants after a failed round. If it queues, it then
-//! only *probes*, which asks whether a host would grant it. For example, a request for four hosts that got three grants
-//! probes until four hosts are ready in one round, and asks for grants again at once. Older daemons cannot be probed,
-//! so probing starts only once a newer one has answered (`has_answers`).
+//! A request for several hosts takes all or none, so it returns its grants after a failed round. If it queues, it then
+//! only *probes*: it asks whether each host is ready to grant it. A request for four hosts that got three grants probes
+//! until four are ready in one round, and then asks for grants again.
 
 mod set_aside;
 
@@ -103,13 +102,15 @@ pub struct Waiter {
     /// Whether smaller requests could keep overtaking this one.
     needs_set_aside: bool,
     set_aside: SetAsideHostSelector,
+    /// Whether claims are only probes. Older daemons cannot be probed, so this stays false until a newer one has
+    /// answered.
     is_probing: bool,
-    /// This round asked for grants and got too few. The next one then probes, however many hosts seem ready.
+    /// This round asked for grants and got too few. The ready hosts that it saw then do not end the probing.
     got_too_few_grants: bool,
     /// The hosts that have granted the request in this round.
     granting_hosts: Vec<NodeId>,
-    /// How many of the grants returned in this round came from older daemons. Those cannot be probed, so a grant counts
-    /// as being ready.
+    /// The older daemons that granted the request in this round. They answer a probe with a grant, so that counts as
+    /// being ready.
     ready_legacy_host_count: usize,
 }
 
@@ -346,7 +347,8 @@ impl Waiter {
         if remaining.is_zero() { None } else { Some(remaining.min(delay)) }
     }
 
-    /// Chooses the hosts for setting aside. Returns true if the probes found enough hosts ready.
+    /// Chooses the hosts for setting aside, and whether the next round probes. Returns true if the probes found enough
+    /// hosts ready, so that grants should be requested at once.
     fn plan_next_round(&mut self, now: Timestamp) -> bool {
         let ready_count = self.set_aside.ready_count() + std::mem::take(&mut self.ready_legacy_host_count);
         let got_too_few_grants = std::mem::take(&mut self.got_too_few_grants);

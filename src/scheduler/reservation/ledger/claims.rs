@@ -1,8 +1,10 @@
-//! Answers the claims that reach this host's ledger, and decides which waiters to wake.
+//! Answers the commands that ask this host for GPUs, CPUs or memory.
 //!
-//! A *waiter* is a command that repeats a *claim* for resources until it gets a grant. A claim with a count of zero is
-//! a cancellation, and a *probe* only asks whether the host would grant the request. A refusal can carry a score,
-//! the *shortfall*, by which a large request chooses where resources are *set aside* (kept idle) for it.
+//! Such a command (a *waiter*) repeats its request (a *claim*) until it gets a grant. The ledger's *plan* divides the
+//! free resources among the waiters in order, and this file turns a waiter's part of it into a grant or a refusal.
+//!
+//! A large request may ask a host to *set aside* resources: to keep them idle until the whole request fits. A refusal
+//! can therefore carry a score, the *shortfall*, by which the waiter chooses that host.
 
 use std::time::Duration;
 
@@ -41,7 +43,7 @@ impl ReservationLedger {
         self.answer(now, claim, &Request::from_detailed_claim(requester, claim, details))
     }
 
-    /// Returns the waiters that can now be served, each once per claim that it sent.
+    /// Returns the waiters to tell that they can now be served. A waiter is told only once, until it claims again.
     pub fn take_waiters_to_wake(&mut self, now: Timestamp) -> Vec<(NodeId, RequestId)> {
         let mut waiters_to_wake = Vec::new();
         for (index, allotment) in &self.plan.allotments {
@@ -58,8 +60,8 @@ impl ReservationLedger {
         self.advance(now);
 
         let matches_request = |grant: &&Grant| grant.requester == request.requester && grant.request == claim.request;
-        // A cancellation is acknowledged with an empty grant. A repeated claim gets its grant again, and a delayed
-        // claim of a finished request is refused. Any other claim is judged by the plan.
+        // A count of zero is a cancellation, which an empty grant acknowledges. A repeated claim gets its grant again,
+        // and a delayed claim of a finished request is refused.
         let answer = if claim.count == 0 {
             self.cancel(now, request, claim.waits);
             ClaimAnswer::Given(0)
@@ -77,12 +79,11 @@ impl ReservationLedger {
         (answer, AnswerDetails::default())
     }
 
-    /// Grants or refuses `request` by its *allotment*, its part in the plan that divides the free resources among the
-    /// waiters. A request without a queue `index` comes after all waiters.
+    /// Grants or refuses `request` by its *allotment*, its part of the plan. A request without a queue `index` comes
+    /// after all waiters. A *probe* is never granted, because it only asks whether it would be.
     ///
-    /// A request that fits is granted only if the ledger is also *ready* for it. GPUs, CPUs and memory need a sample
-    /// first. They are also withheld briefly after the daemon starts, and while a job whose grant was lost has priority
-    /// to get it back.
+    /// GPUs, CPUs and memory are granted only once the ledger is *ready*. It needs a sample of them. It also pauses
+    /// briefly after a restart or a lost grant, so that jobs can get their reservations back first.
     fn answer_from_plan(
         &mut self,
         now: Timestamp,
@@ -103,8 +104,8 @@ impl ReservationLedger {
         let waiters_ahead = self.count_waiters_ahead(request, index);
         if let Some(index) = index {
             let entry = &mut self.queue.entries[index];
-            // This answer tells a probe that it fits, so it needs no wake-up. `ready_since` lets the plan limit how
-            // long resources stay idle for a waiter that only probes.
+            // A probe that fits learns so from this answer, and needs no wake-up. The plan keeps its part free for a
+            // limited time from `ready_since`.
             entry.is_notified = can_grant_now;
             entry.ready_since = if can_grant_now { Some(entry.ready_since.unwrap_or(now)) } else { None };
         }
@@ -138,13 +139,13 @@ impl ReservationLedger {
     /// The number of earlier waiters that compete with `request`. It gives the queue position that the user sees and
     /// adds to the shortfall, but does not decide who gets a grant.
     ///
-    /// A *placeholder* claims nothing. It only keeps its position while a condition, such as low load, excludes this
-    /// host. It counts all earlier waiters. Another request counts an earlier placeholder only if that last claimed
-    /// before the request became eligible: when the load falls, the placeholder may just not have noticed yet.
+    /// A *placeholder* is a waiter that only keeps its position, because a condition such as low load excludes this
+    /// host.
     fn count_waiters_ahead(&self, request: &Request, index: Option<usize>) -> usize {
         let eligible_since = index.map(|index| self.queue.entries[index].eligible_since);
         let is_competing_entry = |other: &&QueueEntry| match (request.is_placeholder, other.request.is_placeholder) {
             (true, _) => true,
+            // The placeholder has not asked since `request` became eligible. It may be eligible too, and not know yet.
             (false, true) => eligible_since.is_some_and(|since| other.last_heard < since),
             (false, false) => other.request.demand.competes_with(&request.demand),
         };
@@ -172,7 +173,7 @@ impl ReservationLedger {
         let entry = &self.queue.entries[index];
         let is_refused =
             allotment.wait_reason == Some(WaitReason::NoEligibleHost) || self.is_larger_than_gpu_limit(&entry.request);
-        // A daemon that has just started cannot judge the request yet, so it does not turn the waiter away.
+        // Just after its start, the daemon does not know its running jobs yet, so it does not turn the waiter away.
         let can_set_aside =
             self.may_set_aside_for(now, &entry.request) || now.since(self.started_at) < RESTART_GRACE_PERIOD;
         // The waiter has long asked this host in vain, because nothing became free to set aside.

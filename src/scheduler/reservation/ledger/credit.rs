@@ -1,11 +1,12 @@
-//! Limits the GPU time that a user can waste on this host, with a token bucket per user.
+//! Keeps one user from leaving this host's GPUs idle for long. Each user has a balance of GPU-seconds, which refills
+//! over time.
 //!
-//! The ledger charges for GPUs that were granted but never used: 4 GPUs for 120 s cost 480 GPU-seconds. It also charges
-//! for GPUs that it keeps idle for an older client, because such a client has them kept on every host at once. That
-//! charge is refunded when the job arrives.
+//! The ledger charges for GPUs that were granted but never used: 4 GPUs for 120 s cost 480. It also charges for GPUs
+//! that it keeps idle while an older client waits for more, because every host does that for such a client at once. The
+//! second charge is refunded if the job arrives.
 //!
-//! While a user's balance is exhausted, nothing is kept idle for their requests, and they get no further GPUs as long
-//! as an earlier GPU grant awaits its job.
+//! A user with no balance left gets no further GPUs while an earlier GPU grant awaits its job. Nothing is kept idle for
+//! that user.
 
 use std::collections::BTreeMap;
 

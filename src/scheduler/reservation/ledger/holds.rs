@@ -1,14 +1,11 @@
-//! Lets local holders take over, renew, restore and release reservations.
+//! Keeps a job's GPUs, CPUs and memory reserved for as long as the job runs.
 //!
-//! A *holder* is a process on this host that accompanies a job and sends a hold request every second. There are three
-//! cases:
+//! The ledger *grants* resources before a job starts. A process that accompanies the job on this host, its *holder*,
+//! then asks every second to keep them. There are three cases:
 //!
 //! - The ledger knows the grant, so the holder takes it over or renews it.
 //! - The job has not started, and its grant has expired or was lost. It needs free resources.
 //! - The job is running but unknown, usually because the daemon has restarted.
-//!
-//! GPU masks have one extra bit, the *job slot*. A waiting job that reserves nothing claims it, so that such jobs start
-//! one at a time. In a request's `active_gpu_mask`, it only shows that a job without GPUs is running.
 
 use std::time::Duration;
 
@@ -72,7 +69,7 @@ impl ReservationLedger {
         for grant in &mut self.grants {
             if let Some(holder) = grant.holder.as_mut().filter(|holder| !holder.processes.is_empty()) {
                 holder.processes.retain(|pid| is_alive(*pid));
-                // A grant does not expire while its holder has a process left.
+                // The grant expires now if that was the last process. The ledger ignores this time while one is left.
                 grant.expires_at = now;
             }
         }
@@ -106,8 +103,11 @@ impl ReservationLedger {
         owner: &ReservationOwner,
         resources: Resources,
     ) -> Result<usize, HoldReservationAnswer> {
-        // `active_gpu_mask` is zero until the job starts. A running job takes over a grant without a holder only if
-        // that has exactly its GPUs. A grant of the job slot, which only spaces out starts, is never held.
+        // `active_gpu_mask` has the GPUs that the job uses, and is zero until the job starts. A running job may take
+        // over a grant without a holder only if the GPUs are the same.
+        //
+        // A grant of `JOB_SLOT` is never held. That bit is no GPU, and only makes jobs that reserve nothing start one
+        // at a time.
         let matches_request = |grant: &Grant| {
             grant.request == hold.request
                 && grant.devices & Claim::JOB_SLOT == 0
@@ -268,8 +268,8 @@ impl ReservationLedger {
         holder.job = job.or(holder.job.take());
         grant.expires_at = now.after(LEASE_DURATION);
 
-        // The job has arrived, so its request leaves the queue. The time for which resources were kept idle for it was
-        // not wasted, and is refunded to its user and to the limiter.
+        // The job has arrived, so its request leaves the queue. Resources may have been kept idle while it waited. That
+        // time was not wasted, so it is taken off the user's and the host's accounts of wasted time.
         let is_fulfilled_entry = |entry: &mut QueueEntry| is_new_holder && entry.request.number == grant.request;
         for entry in self.queue.entries.extract_if(.., is_fulfilled_entry) {
             self.credits.charge(now, &entry.request.user, -entry.charged_gpu_seconds);

@@ -53,7 +53,8 @@ pub(super) struct Measurements {
     releases: Vec<(u32, Timestamp)>,
     pub host: HostSample,
     pub host_sampled_at: Option<Timestamp>,
-    /// The load average that reserved CPUs cause if their jobs use them, now and at the last sample.
+    /// The part of the load average that reserved jobs explain, if they use all their CPUs. The second field is its
+    /// value at the last sample.
     reserved_load: f64,
     reserved_load_at_sample: f64,
 }
@@ -96,13 +97,13 @@ impl Measurements {
         self.gpus_sampled_at.is_some_and(|sampled_at| now.since(sampled_at) <= GPU_SAMPLE_AGE_MAX)
     }
 
-    /// The GPUs that the next sample might show as idle.
+    /// The GPUs that a new sample might show as idle. The ledger uses this to decide whether one is worth requesting.
     pub fn possibly_idle_gpu_mask(&self, now: Timestamp) -> u32 {
         let released_gpu_mask = self.gpus_released_within(now, DRIVER_RELEASE_DELAY_MAX);
         if self.has_recent_gpu_sample(now) { self.idle_gpu_mask | released_gpu_mask } else { ALL_GPUS_MASK }
     }
 
-    /// The GPUs that are not occupied by unreserved work: those that are idle, reserved or recently released.
+    /// The GPUs that would be free if all reserved jobs ended: those that are idle, reserved or recently released.
     ///
     /// `restored_at` ends the grace period after the daemon's start, in which running jobs restore their reservations.
     /// An earlier sample could mistake such a job for unreserved work, so all installed GPUs count as usable until

@@ -16,8 +16,11 @@ use crate::model::job::WaitReason;
 use crate::model::reservation::lowest_set_bits;
 use crate::model::{Claim, Timestamp};
 
-/// A job that needs several hosts may *probe*: it asks which hosts would grant its request, without taking any. A probe
-/// that fits withholds its part for this long, so that its waiter has time to choose this host for setting aside.
+/// A job that needs several hosts may *probe*: it asks which hosts would grant its request, so that it takes none until
+/// it can have all.
+///
+/// A probe that fits withholds its part for this long. Its waiter then has time to ask for setting aside, before a
+/// later request takes the resources.
 const PROBE_SET_ASIDE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Resources that are free, or a part of them.
@@ -109,17 +112,15 @@ impl ReservationLedger {
         for index in order {
             let entry = &self.queue.entries[index];
             let mut allotment = self.compute_allotment(now, &plan, &entry.request);
-            // A probe that has fitted for `PROBE_SET_ASIDE_TIMEOUT` stops withholding its part, unless its waiter has
-            // asked for setting aside by then.
             let has_probe_timed_out = entry.ready_since.is_some_and(|since| now.since(since) > PROBE_SET_ASIDE_TIMEOUT);
             if allotment.is_set_aside && !entry.request.intent.set_aside && has_probe_timed_out {
                 allotment.withheld_resources = Pool::default();
                 allotment.is_set_aside = false;
             }
 
-            // A *placeholder* only keeps a position while its other conditions, such as a low load, exclude this host.
-            // A request waits until every placeholder ahead of it has asked again since the request became eligible.
-            // Otherwise, when the load drops for both, whichever asks first would win, regardless of their order.
+            // A *placeholder* is a request that only keeps its position, because a condition excludes this host.
+            // Suppose that A and then B wait for a low load, and the load drops. B must not win just because it notices
+            // first. So B waits until A has asked again since B became eligible.
             if earliest_placeholder_claim_time.is_some_and(|heard| heard < entry.eligible_since) {
                 allotment.wait_reason.get_or_insert(WaitReason::EarlierJobs);
             }
@@ -156,8 +157,8 @@ impl ReservationLedger {
             })
         });
 
-        // A request that can start always withholds its part. A probe that fits, or a request that has asked for
-        // setting aside, withholds only if `may_set_aside_for` allows it. No other request withholds anything.
+        // A request that can start always withholds its part. Withholding for any other request keeps resources idle,
+        // so it needs the permission of `may_set_aside_for`.
         let can_start = wait_reason.is_none() && !request.intent.is_probe;
         let wants_set_aside = request.intent.set_aside || wait_reason.is_none();
         let should_withhold = can_start || wants_set_aside && self.may_set_aside_for(now, request);

@@ -1,6 +1,7 @@
-//! The requests that wait at this host, and the order in which they are served.
+//! The requests that wait for this host's resources, and their order. The user with the lowest recent share of the host
+//! is served first, and each user's requests by age.
 //!
-//! The command behind a request (its *waiter*) keeps the entry alive by repeating its *claim*.
+//! The command behind a request (its *waiter*) keeps the entry alive by asking again. Each such message is a *claim*.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,8 +25,8 @@ pub(super) struct QueueEntry {
     pub request: Request,
     submitted_unix_micros: u64,
     pub last_heard: Timestamp,
-    /// When it arrived, or last stopped being a placeholder: a request that only keeps its position, because its other
-    /// conditions exclude this host.
+    /// When it arrived, or last stopped being a *placeholder*. A placeholder only keeps its position, because a
+    /// condition such as low load excludes this host.
     pub eligible_since: Timestamp,
     /// An inactive entry only preserves a position.
     pub is_active: bool,
@@ -37,7 +38,7 @@ pub(super) struct QueueEntry {
     pub ready_since: Option<Timestamp>,
     /// How long resources have been *set aside* for it: kept idle until the rest of its request becomes free.
     pub set_aside_time: Duration,
-    /// The credit that an anonymous user has paid for that idle time. It is refunded when the job arrives.
+    /// The GPU time that an older client was charged for that idling. It is refunded when the job arrives.
     pub charged_gpu_seconds: f64,
     /// How long it has asked for setting aside while there was nothing to set aside.
     pub set_aside_wait_time: Duration,
@@ -115,12 +116,11 @@ impl Queue {
         });
     }
 
-    /// The indices of the active entries: users by share, and each user's requests by [`Self::seniority`].
+    /// The indices of the active entries, in the order of service.
     ///
-    /// Requests for several hosts are an exception. Hosts rank users differently, so two such requests could each
-    /// collect what the other lacks. Each is therefore preceded by all that have a lower `multi_host_rank`, which is
-    /// the same on every host. If `M1` and `M2` are such requests in that order, `[a, M2, b, M1]` becomes
-    /// `[a, M1, M2, b]`.
+    /// Requests for several hosts must have the same order on every host, or two of them could each collect what the
+    /// other lacks. That order is `multi_host_rank`. An earlier such request therefore moves up to just before a later
+    /// one: if `M1` is earlier than `M2`, `[a, M2, b, M1]` becomes `[a, M1, M2, b]`.
     pub fn service_order(&self, usage: &UsageAccounts) -> Vec<usize> {
         let mut fair_share_order: Vec<_> = (self.entries.iter().enumerate())
             .filter(|(_, entry)| entry.is_active)
@@ -146,8 +146,8 @@ impl Queue {
         order
     }
 
-    /// Orders requests by age, except that an interactive one comes just before its user's oldest. It takes the oldest
-    /// one's time as the first key, and wins on the second.
+    /// The key that orders requests by age, except that an interactive one comes just before its user's oldest. If that
+    /// oldest was submitted at 10, its key is `(10, MAX)`, and an interactive request from 50 gets `(10, 50)`.
     fn seniority(&self, entry: &QueueEntry) -> (u64, u64) {
         let submitted = entry.submitted_unix_micros;
         if !entry.request.is_interactive {

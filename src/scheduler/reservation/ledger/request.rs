@@ -86,8 +86,8 @@ impl Request {
             user: User::Anonymous(requester),
             demand: Demand { fitting: claim.fitting, count: claim.count, ..Demand::default() },
             is_placeholder: claim.fitting == 0,
-            // If an older client waits for several GPUs, every host sets GPUs aside, because that client cannot choose
-            // a host. The user's credit on each host limits that time.
+            // A request for several GPUs normally chooses where free GPUs are kept idle (*set aside*) until it fits. An
+            // older client cannot choose, so every host does that for it.
             intent: ClaimIntent { set_aside: claim.waits && claim.count > 1, is_probe: false },
             time_limit_seconds: None,
             submitted_unix_micros: None,

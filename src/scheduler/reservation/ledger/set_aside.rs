@@ -76,9 +76,10 @@ impl SetAsideTimeLimiter {
         }
     }
 
-    /// Ends a pause early once each GPU that the timed-out request waited for has been free, not necessarily together.
+    /// Ends a pause early once the jobs that caused it have ended: each GPU that the timed-out request waited for has
+    /// been free, not necessarily together.
     pub fn record_free_gpus(&mut self, free_gpus: u32) {
-        // The mask keeps the awaited GPUs that have not been free yet. The call that empties it ends the pause.
+        // The mask keeps the awaited GPUs that have not been free yet.
         let awaited_mask = &mut self.last_timed_out_request.awaited_gpu_mask;
         if *awaited_mask != 0 && *awaited_mask & !free_gpus == 0 {
             self.remaining_pause = Duration::ZERO;
@@ -86,9 +87,10 @@ impl SetAsideTimeLimiter {
         *awaited_mask &= !free_gpus;
     }
 
-    /// Records that a request for `share` has started after resources were kept idle for `idle_time`, which is
-    /// refunded. A raised limit halves if `idle_time` is less than half of it, and `share` is at least that of the last
-    /// request that timed out.
+    /// Refunds the `idle_time` of a request for `share` of the host, because its job has started.
+    ///
+    /// A raised limit halves if this start shows that half is enough: the request needed less than half, although it
+    /// was at least as large as the last one that timed out.
     pub fn record_start(&mut self, share: f64, idle_time: Duration) {
         self.used_time_budget = self.used_time_budget.saturating_sub(idle_time);
         if share >= self.last_timed_out_request.share && idle_time < self.limit / 2 {

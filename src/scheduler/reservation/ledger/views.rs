@@ -126,10 +126,8 @@ impl ReservationLedger {
         self.usage.shares().filter_map(|(user, share)| Some((user.name()?, share)))
     }
 
-    /// The resources that are kept idle for each waiting request that has asked for setting aside.
-    ///
-    /// `is_set_aside` alone does not show that a request has asked. It is also set briefly for a *probe* that fits. A
-    /// probe only enquires whether the host would grant a request.
+    /// The resources that are kept idle for each waiting request that has asked for this. The plan also keeps resources
+    /// briefly for a request that only asks whether it would fit, and those are omitted.
     fn set_aside_pools(&self) -> impl Iterator<Item = Pool> {
         (self.plan.allotments.iter())
             .filter(|(index, allotment)| allotment.is_set_aside && self.queue.entries[*index].request.intent.set_aside)

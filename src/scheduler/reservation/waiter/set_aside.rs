@@ -1,11 +1,9 @@
-//! Chooses the hosts that *set resources aside* for a large request: they keep freed resources idle until it fits.
-//! After each failed round of claims, `Waiter` chooses as many hosts as the job needs, and its next claims tell them.
+//! Chooses the hosts that collect resources for a large request, so that smaller ones cannot overtake it for ever. A
+//! chosen host *sets aside* what becomes free: it keeps that idle until the request fits.
 //!
-//! The *details* of a refusal include a *shortfall*, which rates how far the host is from a grant. Zero means that the
-//! host is *ready*, and `None` that it is unwilling to set anything aside. Older daemons send no details, and are never
-//! chosen. For a job on one host, a chosen host with shortfall 3 is kept if another answers 1, but not if it answers 0.
-//!
-//! A host keeps resources idle only for a limited time. It then becomes unwilling, which is an *expiry*.
+//! After each failed round of asking, the waiting command chooses as many hosts as its job needs. It prefers hosts that
+//! are *ready*, which could grant the request now. Next come those that it has already chosen, because a change would
+//! give up what they have collected.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,23 +15,26 @@ use crate::model::{NodeId, Timestamp};
 /// No host is chosen once too few have been willing for this long, because the willing ones would idle in vain.
 const HOST_SHORTAGE_DURATION_MAX: Duration = Duration::from_secs(10);
 
-/// What the hosts that answer with details have said, and which of them are chosen.
+/// What the hosts have answered, and which of them are chosen. Older daemons send no `AnswerDetails`, so they are not
+/// listed and never chosen.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SetAsideHostSelector {
     hosts: BTreeMap<NodeId, CandidateHost>,
     /// Since when too few hosts have been willing.
     shortage_since: Option<Timestamp>,
-    /// The host of the latest expiry, until the user is told.
+    /// The last chosen host that gave up, until the user is told.
     pub expired_host: Option<NodeId>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct CandidateHost {
+    /// Its `shortfall` rates how far the host is from a grant. Zero means ready, and `None` means unwilling to set
+    /// anything aside.
     details: AnswerDetails,
     last_answer_at: Timestamp,
     has_answered_this_round: bool,
     is_chosen: bool,
-    /// How often the host has stopped setting resources aside while it was chosen.
+    /// How often the host gave up while it was chosen. A host keeps resources idle only for a limited time.
     expiry_count: u32,
 }
 
@@ -68,7 +69,7 @@ impl SetAsideHostSelector {
         };
 
         candidate.details = details;
-        // An unwilling host stops being chosen. That counts as an expiry, unless a limit or condition bars the request.
+        // An unwilling host stops being chosen. It has given up, unless a limit or condition bars the request.
         if details.shortfall.is_none() && candidate.is_chosen {
             candidate.is_chosen = false;
             if !matches!(reason, WaitReason::UserLimit | WaitReason::NoEligibleHost) {
@@ -93,8 +94,8 @@ impl SetAsideHostSelector {
         }
     }
 
-    /// Chooses up to `count` of the `asked_count` hosts, in `ChoiceOrder`. A chosen host is preferred to one that is
-    /// merely closer to ready, because a change would give up what it has set aside.
+    /// Chooses up to `count` of the `asked_count` hosts. For a job on one host, a chosen host with shortfall 3 is kept
+    /// if another answers 1, but not if it answers 0.
     pub fn choose(&mut self, now: Timestamp, count: usize, asked_count: usize) {
         // Asked hosts that never sent details are taken for older daemons, which may still grant the request.
         let legacy_host_count = asked_count.saturating_sub(self.hosts.len());
