@@ -131,8 +131,8 @@ impl Cgroups {
         let (_, mounts) = &self.last_cgroup_and_mount_state;
         let online = count_machine_cpus(machine, mounts);
 
-        // A whole machine can also show fewer CPUs than are online, because isolated ones are excluded. The limit files
-        // tell the two apart: in version 2, a container's cgroup has them, but the machine's root cgroup does not.
+        // Having fewer CPUs than are online does not prove a limit, because a whole machine may have isolated CPUs. A
+        // limit file must exist too. In version 2, the machine's root cgroup has none.
         let has_fewer_cpus = limits.cores.is_some_and(|cores| cores < online.unwrap_or(u32::MAX));
         let limit_files = [("cpu", "cpu.max"), ("cpu", "cpu.cfs_quota_us"), ("cpuset", "cpuset.cpus")];
         let has_cpu_limit = has_fewer_cpus && limit_files.iter().any(|(name, file)| dir_of(name).join(file).exists());
@@ -265,8 +265,8 @@ impl CgroupHierarchy {
         self.controllers.iter().filter_map(|name| Controller::new(self.version, name, group)).collect()
     }
 
-    /// The groups below the root whose limits count: `user.slice` (where every login lands), and for a private daemon
-    /// its user's slice.
+    /// The cgroups below the root whose limits count. The system daemon uses `user.slice`, where every login lands. A
+    /// user's own daemon uses it only if it runs there, and adds its user's slice, such as `user-1000.slice`.
     fn slice_dirs(&self, slice: SystemdSlice) -> Vec<PathBuf> {
         let mut cgroup_dirs = Vec::new();
         if slice == SystemdSlice::Host {

@@ -76,16 +76,13 @@ impl LocalDisks {
     /// The file systems, and the used percentage of the fullest volume.
     pub fn read(&mut self, cx: &ReadContext<'_>) -> (LocalDiskUsage, Option<u8>) {
         if let Some(mounts) = self.mountinfo.fold_if_changed(cx, add_mount) {
-            // Find the mount points of the file systems that hold a watched directory. `select_all` includes those and
-            // `select` omits them, so they are the difference. For example, if `/data` is a second disk with no watched
-            // directory, `select_all` gives `/` and `/data`, and `select` gives `/data`, which leaves `/`.
-            // `is_dir` skips the single files that containers mount, such as `/etc/hosts`.
+            // `select` omits the file systems that hold a watched directory, so those are what `select_all` has in
+            // addition. `is_dir` skips the single files that containers mount, such as `/etc/hosts`.
             let mut paths = select(&mounts, &self.watched_dirs, Path::is_dir);
             let unwatched: BTreeSet<_> = paths.iter().collect();
             let all_mount_points = select_all(&mounts, Path::is_dir);
             self.watched_mount_points = all_mount_points.into_iter().filter(|path| !unwatched.contains(path)).collect();
 
-            // Both kinds are read, nearest to the root first.
             paths.extend_from_slice(&self.watched_mount_points);
             paths.sort_by_key(|path| path.components().count());
             self.mount_points = paths.iter().map(|path| (path.clone(), mounts[path].pool.clone())).collect();

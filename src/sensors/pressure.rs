@@ -1,4 +1,5 @@
-//! Reads the 10-second averages of pressure stall information (the kernel's Documentation/accounting/psi.rst).
+//! Reads *pressure*: the share of the last 10 s in which `some` tasks or all (`full`) waited for CPU, memory or I/O.
+//! See the kernel's Documentation/accounting/psi.rst.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +16,7 @@ impl PressureFiles {
         Self(["cpu", "memory", "io"].map(|resource| CachedFile::optional(path(proc, container, resource))))
     }
 
-    /// Also returns the `some` value for I/O. `None` if the kernel does not report pressure.
+    /// Returns the three pressures and the `some` value for I/O, or `None` if the kernel does not report pressure.
     pub fn read(&mut self, cx: &ReadContext<'_>) -> Option<(Pressure, Option<u8>)> {
         let [cpu, memory, io] = &mut self.0;
         let read = |file: &mut CachedFile, line: &str| parse_avg10(&file.read_text(cx)?, line);
@@ -27,7 +28,8 @@ impl PressureFiles {
     }
 }
 
-/// The pressure file for `resource`.
+/// The pressure file for `resource`. A container without a CPU limit competes for all CPUs, so it uses the machine's
+/// CPU pressure.
 pub(super) fn path(proc: &Path, container: Option<&Container>, resource: &str) -> PathBuf {
     match container {
         Some(container) if resource != "cpu" || container.has_cpu_limit => container.pressure_path(resource),

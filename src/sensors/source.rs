@@ -113,7 +113,7 @@ impl CachedFile {
         self.missing_since.is_some()
     }
 
-    /// Whether reading can skip `open`: the file is open or missing.
+    /// Whether a read can skip `open`, which may hang: the file is already open, or known to be missing.
     pub fn is_nonblocking(&self) -> bool {
         self.open_file.is_some() || self.is_missing()
     }

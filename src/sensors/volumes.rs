@@ -38,6 +38,7 @@ impl<'a> Volume<'a> {
         let is_limited_by_pool = |disk: &LocalDisk| !has_more_space(roomiest_by_pool[&disk.pool], disk);
 
         let mut volumes: Vec<Self> = Vec::new();
+        // Indices into `volumes`: for each mount point so far, and for each pool's volume without a quota.
         let mut index_by_path = BTreeMap::new();
         let mut index_by_pool = BTreeMap::new();
         for disk in disks {
@@ -57,7 +58,7 @@ impl<'a> Volume<'a> {
             index_by_path.insert(disk.path.as_os_str(), index);
         }
 
-        // A dataset may also use up the space of each volume that is mounted above it.
+        // Add up each volume's use. A dataset may also use up the space of each volume that is mounted above it.
         let mut datasets_by_volume = vec![Vec::new(); volumes.len()];
         for disk in disks {
             for index in volumes_on_path(disk, &index_by_path) {

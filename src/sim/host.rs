@@ -40,7 +40,6 @@ pub(super) const NEWER_VERSION_PAYLOAD: &[u8] = &[0x81, 0x63, b'n', b'e', b'w'];
 /// A machine's power state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PowerState {
-    /// It runs.
     On,
     /// It is suspended: its clock goes on, datagrams are lost.
     Suspended,
@@ -162,7 +161,6 @@ impl SimHost {
         u64::try_from(WALL_CLOCK_START_SECONDS + now.as_micros() / 1_000_000 + self.wall_clock_offset).unwrap_or(0)
     }
 
-    /// The host name.
     pub fn name(&self) -> HostName {
         let default_name = || format!("host-{}", self.index).parse().expect("letters, a hyphen and digits");
         self.custom_name.clone().unwrap_or_else(default_name)
@@ -208,14 +206,12 @@ impl SimHost {
         self.step(world, NodeInput::Tick);
     }
 
-    /// The process is gone.
     pub fn kill_daemon(&mut self) {
         self.daemon = None;
         self.socket_queue.clear();
         self.is_process_stopped = false;
     }
 
-    /// Handles an event.
     pub fn handle_event(&mut self, world: &mut World, event: SimEvent) {
         match event {
             SimEvent::Arrival { from, to, bytes } => self.handle_arrival(world, from, to, bytes),
@@ -320,7 +316,6 @@ impl SimHost {
         self.run_actions(world);
     }
 
-    /// Delivers an input to its daemon.
     pub fn step(&mut self, world: &mut World, input: NodeInput) {
         let now = self.clock(world.now);
         if let Some(daemon) = &mut self.daemon {
@@ -353,7 +348,6 @@ impl SimHost {
         self.run_actions(world);
     }
 
-    /// Performs all pending actions of its daemon.
     fn run_actions(&mut self, world: &mut World) {
         let now = self.clock(world.now);
         let transform_message = match &self.config {
@@ -418,8 +412,8 @@ impl SimHost {
         }
     }
 
-    /// Decodes the extra data as a newer version would, and stores that of relayed records. A record that comes
-    /// directly from its own host is only counted, and only if its kind is unknown.
+    /// Stores the extra data that arrives through relays, so that tests can check that it is unchanged. Records of the
+    /// unknown kind that come directly from their own host are only counted.
     fn record_newer_version_data(&mut self, now: Timestamp, from: SocketAddr, bytes: &[u8]) {
         // Use a copy of the session state, because a datagram can be decrypted only once.
         let Some(mut session) = self.daemon.as_ref().map(|daemon| daemon.session().clone()) else { return };
@@ -499,7 +493,7 @@ fn record_suspicions(world: &mut World, host: usize, local_id: Option<NodeId>, m
     }
 }
 
-/// Adds a newer version's extra data to its reports.
+/// Adds a record of the unknown kind to `message` for each of this host's own reports in it.
 fn add_newer_version_data(local_id: NodeId, mut message: Message) -> Message {
     let Some(records) = message.records_mut() else { return message };
     let reports =

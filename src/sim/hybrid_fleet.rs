@@ -42,7 +42,8 @@ const WATCHERS_PER_HOST: usize = 3;
 /// Metadata records per message when the fully simulated hosts are initialised.
 const RECORDS_PER_MESSAGE: usize = 100;
 
-/// Fully simulated hosts and traffic generators. Fully simulated hosts have the low numbers.
+/// Fully simulated hosts and traffic generators. Every host has a *number*, and a generator also has an *index* in
+/// `generators`. With 4 fully simulated hosts, numbered 0 to 3, the generator at index 0 has number 4.
 #[derive(Debug)]
 pub struct HybridFleet {
     fleet: Fleet,
@@ -291,7 +292,7 @@ impl HybridFleet {
     }
 }
 
-/// Sends a generator's report directly to fully simulated relays, and queues it at the others.
+/// Makes a generator's next report, and passes it to one relay in each group.
 fn publish_report(
     generators: &mut [TrafficGenerator],
     index: usize,
@@ -306,8 +307,8 @@ fn publish_report(
     let record = Aged { age: Age::default(), value: Record::Report(latest.clone()) };
     generators[index].next_report_at = world.now.after(world.rng.jitter(topology.interval, 5));
 
-    // A generator is its own relay in its group. Generators are numbered after the fully simulated hosts, so `None`
-    // below means that the relay is fully simulated.
+    // A generator is its own relay in its group. The subtraction turns a number into an index, and gives `None` for a
+    // fully simulated relay.
     let local_group = topology.group_index_by_host.get(&number).copied();
     for group in 0..topology.groups.len() {
         let relay = if local_group == Some(group) { number } else { generators[index].relays[group] };

@@ -91,7 +91,7 @@ impl HostTableStatistics {
         live_hosts: &BTreeMap<NodeId, bool>,
         observers: impl Iterator<Item = usize>,
     ) {
-        // The width of a bucket is T / 100, in hundredths of a second like the ages.
+        // Ages come in hundredths of a second, and a bucket is T / 100 wide. For T = 20 s, the width is 20.
         let age_bucket_width = (interval.as_millis() / 10).max(1) as f64 / 100.0;
         let mut availability = AvailabilityCache::default();
 
@@ -207,8 +207,8 @@ impl Fleet {
         self.hosts[host].daemon.as_ref().expect("the host's daemon is running").node().id()
     }
 
-    /// The id that the host's address and port give, whether or not its daemon runs. It assumes that the salt of the id
-    /// is still 0.
+    /// The id that the host starts with, whether or not its daemon runs. A daemon changes its id if it collides with
+    /// another.
     #[must_use]
     pub fn initial_host_id(&self, host: usize) -> NodeId {
         let address = self.hosts[host].address;
@@ -358,8 +358,8 @@ impl Fleet {
             .map(|(_, accuser, suspect)| (*accuser, *suspect))
     }
 
-    /// The extra data that a newer host has received from another through relays: the versions of the report with an
-    /// unknown fact and of the record of an unknown kind.
+    /// What `observer` has received through relays from `subject`, which imitates a newer version. Returns the version
+    /// and payload of the unknown fact in its report, and of its record of an unknown kind.
     #[must_use]
     pub fn relayed_extension_payloads(&self, observer: usize, subject: NodeId) -> Option<[(Version, Body); 2]> {
         let received_data = self.hosts[observer].newer_version_data.get(&subject)?.clone();

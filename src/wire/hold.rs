@@ -1,8 +1,11 @@
 //! Encodes a holder's request and its answer in the client protocol, and the list of GPU processes. A *holder* is the
 //! process that keeps a reservation alive while its job runs.
 //!
-//! Masks have one bit for each of 16 GPUs. The next bit, `Claim::JOB_SLOT`, stands for a job without GPUs. So
-//! `< JOB_SLOT` accepts only GPU bits, and `<= JOB_SLOT` also accepts that bit alone.
+//! Requests and answers each have two readers. One is for the message that reserves only GPUs. The other is for the
+//! message of a job, which may have no GPUs.
+//!
+//! A mask has one bit for each of 16 GPUs, so it is below `Claim::JOB_SLOT`, the next bit. A running job without GPUs
+//! sends exactly `JOB_SLOT` as its `active_gpu_mask`.
 
 use crate::model::Claim;
 use crate::model::cbor::{CborError, Reader, Writer};

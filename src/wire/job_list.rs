@@ -146,7 +146,7 @@ fn read_user(reader: &mut Reader<'_>) -> Result<ListedUser, CborError> {
     })
 }
 
-/// Ten fields.
+/// Writes ten fields, of which the resources are three.
 fn write_job_attributes(out: &mut Writer, attributes: &JobGroupAttributes) {
     out.optional_uint(attributes.user);
     out.bool(attributes.is_running);

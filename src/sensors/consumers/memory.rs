@@ -49,8 +49,9 @@ impl Group<'_> {
 pub(super) fn proportional_kib(scan: &Scan) -> Sizes {
     let mut sizes = divide(scan, |process| process.memory.anonymous_kib, fork_groups(scan), scan.memory.anonymous_kib);
 
-    // Only mapped shared memory is divided, because an unmapped file in a tmpfs belongs to no process. The mapped total
-    // includes ordinary files, so the largest amount that one process has mapped of those is subtracted.
+    // Divide only the shared memory that is mapped, because an unmapped file in a tmpfs belongs to no process. The
+    // kernel's mapped total also includes ordinary files. Those take at least as much as any one process has mapped, so
+    // that amount is subtracted.
     let file_kib = scan.processes.values().map(|process| process.memory.file_kib).max().unwrap_or(0);
     let mapped_kib = scan.memory.mapped_kib.map_or(u64::MAX, |kib| kib.saturating_sub(file_kib));
     let shared_kib = scan.memory.shared_kib.map(|kib| kib.min(mapped_kib));
@@ -135,6 +136,7 @@ fn fork_groups(scan: &Scan) -> Vec<Group<'_>> {
         group.program = (child.uid, &child.name);
         group.parts.insert(*pid, inherited);
         group.faulted += inherited.min(child.page_faults.saturating_mul(page_kib));
+        // The parent shares at most what its largest child inherited, and at most its own size.
         if let Some(parent) = parent {
             let part = group.parts.entry(child.parent).or_default();
             *part = inherited.min(parent.memory.anonymous_kib).max(*part);

@@ -1,8 +1,10 @@
 //! Estimates a container's load average, which the kernel keeps only for the whole machine.
 //!
-//! The load is the number of busy CPUs plus the demand that was not met. It is estimated from the time in which the CPU
-//! quota throttled tasks, and from the CPU pressure, which also shows waiting behind other containers. The larger
-//! estimate counts.
+//! The load is the number of CPUs that the container's tasks want. The larger of two estimates counts:
+//!
+//! - The busy CPUs, plus the time for which the CPU quota held tasks back (`busy + throttled`).
+//! - The busy CPUs, scaled up by the time in which all tasks waited (`wanted`). This also shows waiting behind other
+//!   containers.
 
 use std::thread;
 use std::time::Duration;
@@ -98,7 +100,8 @@ impl LoadEstimator {
         self.recent = load;
         self.observed_seconds += seconds;
 
-        // The first minute uses a plain mean, because the time before it was not necessarily idle.
+        // The first term gives a moving average over about a minute. The second is larger during the first minute, and
+        // gives a plain mean, because the time before was not necessarily idle.
         let weight = (seconds / (AVERAGING_SECONDS + seconds)).max(seconds / self.observed_seconds);
         self.average += weight * (self.recent - self.average);
     }

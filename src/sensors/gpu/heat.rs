@@ -12,6 +12,7 @@ pub(super) struct ThermalState {
     pub limit_celsius: Option<u64>,
 }
 
+/// A limit below `WARM_CELSIUS` is ignored.
 pub(super) fn is_overheating(celsius: Option<u8>, read_state: impl FnOnce() -> ThermalState) -> bool {
     let Some(celsius @ WARM_CELSIUS..) = celsius else { return false };
     let state = read_state();

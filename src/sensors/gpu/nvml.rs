@@ -35,7 +35,8 @@ pub(super) fn open_library() -> Result<Nvml, NvmlError> {
     Nvml::builder().lib_path(OsStr::new(NVML_LIBRARY_NAME)).init()
 }
 
-/// Whether an upgrade has replaced the loaded library. Only the new one shows the version mismatch that jobs get.
+/// Whether a driver upgrade has replaced the loaded library. Jobs load the new one, which may not match the running
+/// kernel module. The old library would hide that failure.
 pub(super) fn was_library_replaced() -> bool {
     let maps = read(Path::new("/proc/self/maps")).unwrap_or_default();
     maps.lines().any(|line| line.contains("libnvidia-ml.so") && line.ends_with("(deleted)"))
@@ -208,10 +209,10 @@ impl NvmlReader<'_> {
 
         let mut graphics_processes = graphics_processes.unwrap_or_default();
         let compute_job_pids = self.compute_processes(device, mig, &graphics_processes).map(|mut list| {
-            // The display matters only for a process that both computes and draws.
+            // A desktop's programs may both compute and draw, but are no jobs. `job_pids` looks for two signs of a
+            // desktop: an active display, and processes that only draw.
             let has_display =
                 list.iter().any(|process| process.is_graphics) && device.is_display_active().unwrap_or(false);
-            // Add the processes that only draw. They are never jobs, but show `job_pids` that a desktop is running.
             graphics_processes.retain(|drawing| list.iter().all(|process| process.pid != drawing.pid));
             list.append(&mut graphics_processes);
             processes::job_pids(&list, has_display, is_exclusive, gpu.memory_total_bytes)

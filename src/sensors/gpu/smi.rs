@@ -54,8 +54,8 @@ pub(super) fn read_all(machine: &LocalMachine, pci_cards: &[Gpu], thresholds: Fr
         Some(if has_remap_failure { gpu.into_unusable(GpuUnusableReason::Failed) } else { gpu })
     };
 
-    // A failed card prints an error line instead of a row. Each index without a row is queried alone, and counts as
-    // failed if that gives no row either.
+    // A failed card prints an error line instead of a row, so count the cards first: rows 0 and 2 mean at least three.
+    // A card without a row is queried alone, and counts as failed if that gives no row either.
     let rows = (0..=u8::MAX).zip(text.lines().filter_map(parse));
     let mut rows: BTreeMap<_, _> = rows.map(|(position, gpu)| (gpu.driver_index.unwrap_or(position), gpu)).collect();
     let failures = text.lines().filter(|line| line.starts_with(CARD_ERROR_LINE_PREFIX)).count();
@@ -84,7 +84,7 @@ fn query_gpus(selection: &[&str]) -> String {
     (COLUMNS.len() - OPTIONAL_COLUMN_COUNT..=COLUMNS.len()).rev().find_map(query_first_columns).unwrap_or_default()
 }
 
-/// The UUIDs of the cards that have run out of spare memory rows.
+/// The cards that have run out of spare memory rows.
 fn uuids_with_remap_failure() -> Vec<String> {
     let (_, text) = run_nvidia_smi(&["--query-remapped-rows=gpu_uuid,remapped_rows.failure", CSV_FORMAT_ARG]);
     let rows = text.lines().filter_map(|line| line.split_once(','));

@@ -13,9 +13,11 @@ use crate::sim::original::{PeerSelection, ReportTimeTable};
 pub(in crate::sim) enum PaperModelPeerSelection {
     /// As the paper describes.
     AsPublished(PeerSelection),
-    /// As version 1.1 behaves on many hosts: all send to the same three, which have waited longest. A host thus
-    /// receives a table every N / 3 rounds and forgets its entries after ten, so above thirty hosts some are always
-    /// missing. The rule is fitted to measurements with 64 and 100 hosts; the program's source was not read.
+    /// As version 1.1 behaves in a large network: all hosts send to the same three, which are 0 to 2 in the first
+    /// round, 3 to 5 in the next, and so on. Of 60 hosts, each then receives tables only every 20 rounds, but forgets
+    /// them after ten.
+    ///
+    /// The rule is fitted to measurements with 64 and 100 hosts; the program's source was not read.
     SameTargetsForAllHosts,
 }
 

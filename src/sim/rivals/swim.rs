@@ -40,7 +40,6 @@ struct SwimEntry {
     incarnation: u32,
     state: MemberState,
     created_at: Timestamp,
-    /// The remaining retransmissions.
     retransmits_left: u32,
     /// The hosts that suspect it, as a bit mask by host number.
     suspected_by_mask: u64,
@@ -77,7 +76,6 @@ pub(in crate::sim) struct SwimHost {
     next_period_at: Timestamp,
     next_sample_at: Timestamp,
     indirect_probes: Vec<IndirectProbe>,
-    /// The cursor from which the next updates are taken.
     update_cursor: usize,
 }
 
@@ -128,7 +126,6 @@ impl SwimHost {
         base * (self.health_multiplier + 1)
     }
 
-    /// The timeout of a suspicion with this many confirmations.
     fn suspicion_timeout(&self, confirmations: u32) -> Duration {
         let min_periods = SUSPICION_MULTIPLIER * (self.entries.len() as f64).log10().max(1.0);
         // The fractions are `1 - log(confirmations + 1) / log(3)`. With 100 hosts, 0, 1 and 2 confirmations give
@@ -350,9 +347,8 @@ impl Protocol for SwimHost {
         match kind {
             SwimMessageKind::Ping(sequence) => self.send(from, SwimMessageKind::Ack(sequence), context),
             SwimMessageKind::PingRequest(target, sequence) => {
-                // The helper pings under a number of its own, by which it recognises the ack to forward. 2^40 keeps
-                // that number apart from those of its direct pings. The other terms vary it between pending probes, but
-                // do not make it unique: after an ack has shortened the list, a number can repeat.
+                // Ping the target under a new number, by which this host recognises the ack to forward. 2^40 keeps it
+                // apart from the numbers of direct pings. It is not always unique among pending probes.
                 let local_sequence = (1 << 40) + self.indirect_probes.len() as u64 + self.sequence;
                 self.indirect_probes.push(IndirectProbe {
                     local_sequence,
