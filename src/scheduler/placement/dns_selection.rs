@@ -108,7 +108,7 @@ impl DnsSelection {
     /// 7. A published host that would lose its place keeps it if it is nearly as good as its replacement. Noise
     ///    therefore does not change the name.
     ///
-    /// Other policies replace steps 3 to 6 with the order of the ranking.
+    /// Other policies replace steps 3 to 6 with the order of the ranking, and compare only costs in step 7.
     #[must_use]
     pub fn choose<'a>(
         &self,
