@@ -22,6 +22,8 @@ const HOSTS_DIRECTORY: &str = "peermon/hosts";
 /// - The installer never ran on this host.
 /// - No daemon here has a socket for the port.
 /// - The installer chose the port on another host.
+///
+/// The user's systemd unit likewise skips a host that meets the first two conditions.
 pub(super) fn is_port_for_other_hosts(environment: &Environment, port: Port) -> bool {
     let Some(hosts) = environment.data_folder.as_ref().map(|data| data.join(HOSTS_DIRECTORY)) else { return false };
     let has_socket = |endpoint: &DaemonEndpoint| matches!(endpoint, DaemonEndpoint::Unix(path) if path.exists());

@@ -161,8 +161,8 @@ impl GpuLocks {
             }
 
             let Some((kind, uid)) = self.lock_or_find_conflict(id)? else { continue };
-            // Another network has this GPU. If a request here waits for it, take the `Next` lock or extend its time,
-            // unless the other network is itself next.
+            // If another network has this GPU and a request here waits for it, take the `Next` lock or extend its time.
+            // Do neither if the conflict is that network's own `Next` lock.
             if kind != GpuLockKind::Next && wanted_gpu_mask & id.mask() != 0 {
                 let lock = match self.next_locks.remove(&id) {
                     Some((lock, _)) => Some(lock),

@@ -295,7 +295,7 @@ fn answer_hold_request(
 ) -> HoldReservationAnswer {
     match job {
         // Refuse a request that names another host. A running job is exempt, because this host's id changes with its
-        // address. The mask is zero only before the job starts, even if the job uses no GPU.
+        // address. A running job sends a nonzero mask even if it uses no GPU.
         _ if hold.host != local_id && hold.active_gpu_mask == 0 => HoldReservationAnswer::WrongDaemon,
         Some(job) => endpoint.ledger.hold_job(clock::now(), hold, owner, job),
         None => endpoint.ledger.hold(clock::now(), hold, owner),

@@ -142,8 +142,8 @@ impl StartupResources {
         let legacy_tcp = settings.legacy_port.map(listen_tcp).transpose()?;
 
         let dirs = runtime_dirs(&options.source, options.detached);
-        // The system directory needs root, so create a sole candidate before dropping privileges. An error is handled
-        // later, as a failure to create the client socket.
+        // If only one directory is possible, create it before dropping privileges, because the system directory needs
+        // root. An error is handled later, as a failure to create the client socket.
         let sole_runtime_dir = if let [sole_runtime_dir] = &dirs[..] { Some(sole_runtime_dir) } else { None };
         let create_dir_result = sole_runtime_dir.map(|sole_runtime_dir| {
             runtime::ensure_dir(sole_runtime_dir, socket_access(settings.scope), target_account)
@@ -180,8 +180,8 @@ impl InitialConfig {
         let seeds = seeds::ip_literal_seeds(&seed_hosts);
 
         // Decide whether a daemon whose seeds are on loopback may advertise a network address. Daemons on loopback and
-        // on the network reject each other, so it does as the seed on this machine does. However, a daemon without a
-        // key does not follow a seed with a key onto the network.
+        // on the network reject each other, so this daemon follows the seed on this machine. However, a daemon without
+        // a key does not follow a seed with a key onto the network.
         //
         // If that seed is absent or still waits for an address, only a daemon with a key may leave loopback.
         let may_leave_loopback = match local_seed {

@@ -20,8 +20,8 @@ const USER_DAN: u64 = 3;
 /// so it keeps waiting.
 pub(super) const FREE_GPUS_MAX: u32 = 3;
 
-/// The exception: this host's load gives up its GPUs when a request waits, so that the real user's job can start. That
-/// frees six GPUs, and each simulated waiting job needs at least eight in all.
+/// The exception: this host's load gives up its GPUs when a request waits, so that the real user's job can start. Six
+/// GPUs are then free, but each simulated waiting job needs at least eight in all.
 pub(super) const SPARE_GPU_HOST_INDEX: usize = 11;
 
 const MINUTE: u32 = 60;

@@ -71,7 +71,7 @@ fn key_owners(path: &Path) -> TrustedOwners {
 
 /// Explains an unusable key file. Never suggests chmod for a file that holds no key, such as /etc/passwd.
 fn unusable_key_failure(path: &Path, error: &ConfigFileError) -> Failure {
-    // The detail is `Some` if the file holds no valid key. A permission error implies that if it suggests no `fix`.
+    // The detail is `Some` if the file holds no valid key. An access error has `fix: None` in that case.
     let invalid_key_detail = match error {
         ConfigFileError::Key { error: KeyError::SameId { .. }, .. } => None,
         ConfigFileError::Key { error, .. } => Some(format!(" ({error})")),

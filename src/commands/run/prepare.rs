@@ -70,8 +70,8 @@ pub(crate) fn prepare_run<'a>(args: &RunArgs, console: &'a Console) -> Result<(J
     plan.request.time_limit_seconds = args.time.map(|TimeLimit(seconds)| seconds);
     // `shape` hashes what decides which hosts can serve the job. Through max_job_time, that includes its time limit.
     plan.request.shape ^= u64::from(plan.request.time_limit_seconds.unwrap_or(0));
-    // The host checks `--mem-free` again, without the memory that it has promised to other jobs. `--no-wait` skips that
-    // check, because the job would fail instead of waiting.
+    // The host checks `--mem-free` again, after subtracting the memory that it has promised to other jobs. `--no-wait`
+    // skips that check, because the job would fail instead of waiting.
     if !args.no_wait
         && let Some(MemorySize(bytes)) = args.job.choose.mem_free
     {

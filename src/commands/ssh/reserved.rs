@@ -30,7 +30,7 @@ pub(super) fn log_in(args: &SshArgs, launcher: &Launcher<'_>, console: &Console)
 
     let mut attempts = Attempts::default();
     let Connection { host, grant, ssh, .. } = attempts.connect(launcher, &mut requester, |_| Ok(()))?.remove(0);
-    // `may_decline` says whether the login could do without this host. Only then may `execute` suggest `--exclude`.
+    // `execute` suggests `--exclude` only if the login could use another host.
     let has_other_host = attempts.policy.may_decline(clock::now(), host.id, &attempts.possible_hosts(), 1);
 
     // The ticket describes the grant to the remote command, which renews it until the session ends.

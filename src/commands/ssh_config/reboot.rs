@@ -74,8 +74,8 @@ fn missing_line(needs_logins: bool) -> Result<Option<String>, String> {
     Ok(Some(line))
 }
 
-/// The shell command with which cron checks for credentials, since it has no ssh agent. The command tests a key that
-/// opens with an empty passphrase, or else the Kerberos ticket. Returns `None` if the user has neither.
+/// A shell command that checks for credentials that work under cron, which has no ssh agent. It tests one of the
+/// default keys that has no passphrase, or else the Kerberos ticket. Returns `None` if the user has neither.
 fn credentials_test() -> Option<String> {
     let directory = dirs::home_dir()?.join(".ssh");
     let has_no_passphrase = |name: &&str| {

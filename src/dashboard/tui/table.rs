@@ -133,8 +133,8 @@ impl ColumnContents {
 
 /// The columns that fit `width`, with their positions. Empty columns are omitted.
 ///
-/// For example, in 50 characters, a short name, the state, load and age leave 7. Memory needs 11 with its gap and is
-/// skipped, but the users need 6 and fit.
+/// For example, with a width of 50 and short names, 7 characters remain after the name, state, load and age. The memory
+/// column needs 11 with its gap and is skipped, but the users column needs 6 and fits.
 pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, Range<usize>)> {
     let contents = listing.column_contents();
     let ColumnContents { longest_name_len, labels_width, has_problems, has_drains, .. } = *contents;

@@ -1,6 +1,6 @@
 //! Finds a job's `mpirun` calls, so that `run` can warn if they do not say how many processes (*ranks*) to start.
 //!
-//! A batch system gives `mpirun` that number. peermon gives it none, because `mpirun` would reject any larger `-np`.
+//! A batch system gives `mpirun` that number. peermon does not, because `mpirun` would then reject a larger `-np`.
 
 use crate::launch::script_position;
 
