@@ -57,8 +57,9 @@ impl Offer<'_> {
         if policy.is_suspected(now, self.host) && has_evidence(Since::FailingJobs) {
             policy.record_evidence(self.host);
         }
-        // If the job has too few other hosts worth trying, leave `has_other_host` unset, which makes this host accept
-        // it. With `lacks_evidence`, a failure cannot confirm the host's blame.
+        // The host must accept a job that has too few other hosts, or that chose it despite its blame for lack of
+        // better ones. Leaving `has_other_host` unset tells it so. With `lacks_evidence`, a failure cannot confirm the
+        // host's blame.
         if !policy.may_decline(now, self.host, self.possible_hosts, self.host_count) {
             return SweepJob { lacks_evidence: true, ..SweepJob::default() };
         }

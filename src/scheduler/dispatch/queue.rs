@@ -29,10 +29,10 @@ const DELAYED_SHAPE: u64 = u64::MAX;
 #[derive(Clone, Copy, Debug)]
 pub struct QueuedJob {
     pub id: JobId,
-    /// Equal for jobs that the same hosts can serve. Such jobs take turns.
+    /// Equal for jobs that the same hosts can serve. Such jobs wait behind each other.
     pub shape: u64,
-    /// Equal for jobs that also have the same program and directories, and so would fail alike. They are delayed
-    /// together.
+    /// Equal for jobs that also have the same program, directories and login settings, and so would fail alike. They
+    /// are delayed together.
     pub group: u64,
     pub submitted_at: Timestamp,
     /// `--wait`

@@ -289,8 +289,8 @@ impl StartPolicy {
         !self.has_login_failed(host) && self.hosts.get(&host).is_none_or(|counts| counts.faults == 0)
     }
 
-    /// A detached job logs in even to this machine, so that it outlives the submitting session. Returns whether the job
-    /// should start without ssh instead, after that login ended in `failure`.
+    /// A detached job logs in even to this machine if it would otherwise end with the submitting session. Returns
+    /// whether the job should start without ssh instead, after that login ended in `failure`.
     pub fn gives_up_local_login(&self, failure: StartFailure, can_prompt: bool) -> bool {
         match failure {
             // The login can still succeed if the user is submitting the job and can answer a prompt.

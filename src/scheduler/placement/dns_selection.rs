@@ -96,7 +96,7 @@ impl DnsSelection {
     /// Hosts with nearly equal costs are *tied*.
     ///
     /// 1. The caller has applied [`Self::exclude_unpublishable_hosts`].
-    /// 2. Of hosts that share their addresses, only the first counts.
+    /// 2. Of hosts that share their addresses, only the first counts, because the others would add nothing.
     /// 3. Hosts are tied with the cheapest one as for a login. This forgives a few *stray* tasks, up to half a task per
     ///    CPU, but not on a *server* (32 CPUs or more). At a load of 30, a server would otherwise beat idle desktops.
     /// 4. Unless `count` is set, `automatic_count` decides how many hosts the name gets.
@@ -108,7 +108,8 @@ impl DnsSelection {
     /// 7. A published host that would lose its place keeps it if it is nearly as good as its replacement. Noise
     ///    therefore does not change the name.
     ///
-    /// Other policies replace steps 3 to 6 with the order of the ranking, and compare only costs in step 7.
+    /// Other policies replace steps 3 to 6 with the order of the ranking. In step 7 they compare only costs, except
+    /// that `random` keeps a published host at any cost.
     #[must_use]
     pub fn choose<'a>(
         &self,
@@ -208,8 +209,8 @@ impl DnsSelection {
 
 /// How many of `hosts`, which are in cost order, the name gets.
 ///
-/// It gets half of those that are tied for best, rounded up: 10 of 20. They are enough for a rush of logins, and the
-/// other half waits for its turn.
+/// It normally gets half of those that are tied for best, rounded up, but between 5 and 16. They are enough for a rush
+/// of logins, and the other half waits for its turn.
 fn automatic_count(hosts: &[RankedHost<'_>], tie_tolerance: f64, current_count: Option<usize>) -> usize {
     let tied_count = hosts.iter().filter(|ranked| is_tied(ranked, &hosts[0], tie_tolerance)).count();
     let mut count = tied_count.div_ceil(2).clamp(DnsSelection::BASE_COUNT, AUTOMATIC_COUNT_MAX);

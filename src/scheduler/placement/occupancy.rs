@@ -89,8 +89,8 @@ pub(super) fn after_login(ranked: &RankedHost<'_>, users_per_cpu_min: u32, rng: 
     // The new user counts as a random fraction, so that simultaneous logins choose different hosts. The fraction is
     // below one user, so that chance never outweighs a real one.
     //
-    // Its distribution is roughly exponential, because otherwise equal hosts then win in proportion to their CPUs. For
-    // a uniform u in [0, 1), u / (3 - 2 u) is close to the exponential -ln(1 - u) / 3, and needs no logarithm.
+    // Its distribution is roughly exponential, so that equally occupied hosts win in proportion to their CPUs. For a
+    // uniform u from 0 to 0.9, u / (3 - 2 u) is close to the exponential -ln(1 - u) / 3, and needs no logarithm.
     let uniform = rng.number_below(USER as usize) as u32;
     let new_user = uniform * USER / (3 * USER - 2 * uniform);
     (is_full, present.saturating_add(pending.saturating_add(new_user) / cpus))

@@ -103,11 +103,11 @@ impl ReservationLedger {
         owner: &ReservationOwner,
         resources: Resources,
     ) -> Result<usize, HoldReservationAnswer> {
-        // `active_gpu_mask` has the GPUs that the job uses, and is zero until the job starts. A running job may take
-        // over a grant without a holder only if the GPUs are the same.
+        // `active_gpu_mask` is zero until the job starts. It then has the job's GPUs, or `JOB_SLOT` if there are none.
+        // A running job may take over a grant without a holder only if the GPUs are the same.
         //
-        // A grant of `JOB_SLOT` is never held. That bit is no GPU, and only makes jobs that reserve nothing start one
-        // at a time.
+        // A grant of `JOB_SLOT` is never held. In a grant, that bit only makes jobs that reserve nothing start one at
+        // a time.
         let matches_request = |grant: &Grant| {
             grant.request == hold.request
                 && grant.devices & Claim::JOB_SLOT == 0

@@ -53,8 +53,7 @@ pub(super) struct Measurements {
     releases: Vec<(u32, Timestamp)>,
     pub host: HostSample,
     pub host_sampled_at: Option<Timestamp>,
-    /// The part of the load average that reserved jobs explain, if they use all their CPUs. The second field is its
-    /// value at the last sample.
+    /// The part of the load average that reserved jobs explain, if they use all their CPUs.
     reserved_load: f64,
     reserved_load_at_sample: f64,
 }
@@ -97,7 +96,7 @@ impl Measurements {
         self.gpus_sampled_at.is_some_and(|sampled_at| now.since(sampled_at) <= GPU_SAMPLE_AGE_MAX)
     }
 
-    /// The GPUs that a new sample might show as idle. The ledger uses this to decide whether one is worth requesting.
+    /// The GPUs that a new sample might show as idle.
     pub fn possibly_idle_gpu_mask(&self, now: Timestamp) -> u32 {
         let released_gpu_mask = self.gpus_released_within(now, DRIVER_RELEASE_DELAY_MAX);
         if self.has_recent_gpu_sample(now) { self.idle_gpu_mask | released_gpu_mask } else { ALL_GPUS_MASK }
