@@ -155,9 +155,9 @@ impl<'a> HostSearch<'a> {
 
     /// Waits for the hosts of the next attempt.
     ///
-    /// It chooses again if another job's login was refused meanwhile. A queued job also chooses again while the user
-    /// directory (such as LDAP) is down. Each new round releases the reservations, but keeps the job's place in every
-    /// queue (`|_| false`).
+    /// It chooses again if another job's login was refused meanwhile. A queued job that may wait also chooses again
+    /// while the user directory (such as LDAP) is down. Each new round releases the reservations, but keeps the job's
+    /// place in every queue (`|_| false`).
     pub fn connect(&mut self) -> Result<Vec<Connection>, GiveUp> {
         self.adopt_refused_logins()?;
         self.avoid_previous_hosts();
@@ -387,7 +387,7 @@ impl<'a> HostSearch<'a> {
             }
 
             // A check needs a newer peermon than a plain job does, so `NoSupervisor` may only mean an old version.
-            // Outside the foreground, that suffices if the host need not write the log, as for a detached job on
+            // Outside the foreground, such a host passes if it need not write the log, as for a detached job on
             // several hosts.
             let can_run_rank = self.mode() != StartMode::Foreground
                 && self.plan.spec.log().is_none()
@@ -529,8 +529,8 @@ impl<'a> HostSearch<'a> {
         }
     }
 
-    /// Applies the start policy's decision. `Wait` and `Avoid` keep the job off the host for a while, and `Exclude` for
-    /// good. `Fail` means that too many logins have failed.
+    /// Applies the start policy's decision. `Wait` keeps the job off the host for a while, and `Exclude` for good.
+    /// `Avoid` only makes it prefer other hosts. `Fail` means that too many logins have failed.
     fn take_step(&mut self, FailedHost { host, kind, step, status, .. }: FailedHost) -> Result<(), GiveUp> {
         let Some(failure) = status.failure.clone() else { return Err(GiveUp::NoHost(status)) };
         if let StartFailure::FailingHost(pause, blame) = kind {

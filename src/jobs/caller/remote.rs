@@ -418,7 +418,7 @@ impl RemoteJob {
     fn login_timeout(&self) -> Duration {
         let base_timeout = match self.spec.role {
             JobRole::Worker { .. } => WORKER_LOGIN_TIMEOUT,
-            // No user is typing a password, so add nothing: the job's reservation has expired by then.
+            // No user is typing a password, so `lost_after` is not added. The reservation would have expired by then.
             JobRole::Single | JobRole::Rank { .. } if !self.was_ssh_prompt_allowed => return JOB_START_TIMEOUT,
             JobRole::Single | JobRole::Rank { .. } => JOB_START_TIMEOUT,
         };

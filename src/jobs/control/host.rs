@@ -114,7 +114,7 @@ impl LocalJobs<'_> {
         let is_running = owner.is_running();
         let store = self.store_containing_job(*id);
         match store.progress(*id) {
-            // Trust a recorded end. The exception is `lost`, which is only a guess that a running owner disproves.
+            // Trust a recorded end. The exception is `lost`, which may be a guess that a running owner disproves.
             Ok(JobProgress::Ended(_, end)) if end.state != JobState::Lost || is_running != Some(true) => {
                 Outcome::Ended(end)
             }

@@ -31,7 +31,7 @@ use crate::scheduler::dispatch::start_policy::{FAILED_LOGINS_MAX, NextStep, Star
 
 pub(super) enum PrecheckOutcome {
     Unattended,
-    /// The named host needs a password, a forwarded agent or the confirmation of its key.
+    /// The named host has refused a login without a password or forwarded agent, or its key is unknown.
     NeedsInteractiveLogin(String),
     /// ssh cannot look up the host or the account, which may well be a mistake that the user should see.
     LookupFailed(Failure),
@@ -224,6 +224,7 @@ fn warn_about_failed_hosts(failed_hosts: &[FailedHost], is_direct: bool, plan: &
 }
 
 /// Whether the job would rather run on another host, and the user can log in now with a password or a forwarded agent.
+/// If unattended logins are refused, such a job should start at once instead of being queued.
 fn may_want_interactive_login(launcher: &Launcher<'_>, table: &HostTable, hosts: &[&HostView]) -> bool {
     let has_other_host = hosts.iter().any(|host| host.id != table.own && host.is_available());
     let is_this_host_best = launcher.query().rank(table).best(1).iter().any(|host| host.id == table.own);

@@ -68,7 +68,7 @@ fn next_attempts(store: &JobStore, record: &JobRecord) -> Vec<String> {
         let Some(until) = until else { return format!("on {name} when refused logins are repeated") };
         let avoidance = AvoidedHosts::of_store(store).find_by_name(&name).unwrap_or_default();
         // A rerun has already failed once, so it goes only as a last resort to a host that fails jobs which work
-        // elsewhere (`Confirmed`). `is_used` means that the host has meanwhile started a job again.
+        // elsewhere (`Confirmed`). That ends once the host has started a job again (`is_used`).
         if avoidance.blame == Blame::Confirmed && !avoidance.is_used && record.rerun_of().is_some() {
             return format!("on {name} only if no similar job starts and works elsewhere");
         }

@@ -1,9 +1,9 @@
 //! Keeps a job's containers on the GPUs that the job has reserved. A *selector* variable such as `CUDA_VISIBLE_DEVICES`
 //! names those GPUs, but a container may not inherit it.
 //!
-//! For Apptainer and Singularity, this file sets prefixed copies of the selector, which they pass on. The *engines*
-//! Docker, Podman, nerdctl and Enroot need an option instead. If the job's command lacks that option, the user gets a
-//! warning, at submission and on the job's host.
+//! For Apptainer and Singularity, this file normally sets prefixed copies of the selector, which they pass on. The
+//! *engines* Docker, Podman, nerdctl and Enroot need an option instead. If the job's command lacks that option, the
+//! user gets a warning.
 //!
 //! Each `command_line` here is a list of arguments, separated by NUL bytes.
 

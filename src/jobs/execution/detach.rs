@@ -148,7 +148,7 @@ impl DetachedJob {
 
     /// Blocks for as long as the record or the log cannot be written.
     fn write_end(mut self, mut end: EndRecord) {
-        // Closing the job's pipe releases the reservation, even while the writes below are blocked.
+        // Closing the job's pipe allows the reservation to end, even while the writes below are blocked.
         threads::spawn(|| {
             thread::sleep(RECORD_END_TIMEOUT);
             job_pipe::close();

@@ -1,7 +1,7 @@
 //! Writes the log of a detached job. A process writes only one job's log, so the state is global.
 //!
-//! A write error, as on a full disk, does not stop the job. The lost output is a *gap*, which a later line in the log
-//! marks.
+//! A write error, as on a full disk, does not stop the job, because space may be freed. The lost output is a *gap*,
+//! which a later line in the log marks.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Seek, Write};

@@ -115,7 +115,7 @@ impl JobProcesses {
         let is_leader_pid_reused = ProcessIdentity::from_pid(pid).is_some_and(|process| process != self.leader);
         let session = (!is_leader_pid_reused).then_some(pid.cast_signed());
 
-        // A supervisor's pid is the session's id.
+        // The second condition skips a supervisor, whose pid is the session's id.
         processes.filter(move |stat| {
             stat.starttime >= start_time
                 && !(self.is_supervised && Some(stat.pid) == session)

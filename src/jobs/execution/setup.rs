@@ -163,8 +163,8 @@ fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
             command.env_remove(name);
         }
     }
-    // Use the copy of the Kerberos ticket, unless a foreground job has a cache that is not a file. Such a cache can
-    // outlast the copy, and serve the job's background processes.
+    // A detached job uses the copy of the Kerberos ticket. A foreground job does so only if `KRB5CCNAME` names a
+    // `FILE:` cache. Any other cache can outlast the copy, and serve the job's background processes.
     if spec.detachment.is_some() || env::var(CACHE_VAR).is_ok_and(|cache| cache.starts_with("FILE:")) {
         command.envs(kerberos::own_cache().map(|cache| (CACHE_VAR, cache)));
     }

@@ -1,5 +1,5 @@
 //! The *supervisor* runs one job on the target host. It relays the job's streams, and ends the job if the *caller* (the
-//! submitting process) asks or disappears. A detached job needs no caller, and writes to a log.
+//! submitting process) asks or disappears. A detached job on one host outlives its caller, and writes to a log.
 //!
 //! A job can outlast its command. After a success, an ordinary job without a terminal stays open until its output
 //! closes, as under ssh. A separate process, the *holder*, renews the reservation, and signals the time limit and idle

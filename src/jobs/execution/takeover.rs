@@ -114,8 +114,8 @@ pub(super) fn take_over_reservation(
     Ok(time_limit_seconds)
 }
 
-/// A job that reserves nothing still needs a holder, for `peermon jobs` and its time limit. It starts even if that
-/// fails.
+/// A job that reserves nothing still needs a holder, for `peermon jobs` and its time limit. The job starts even if
+/// the holder fails.
 fn hold_without_resources(
     mut ticket: ReservationTicket,
     control: JobTerminationConfig,

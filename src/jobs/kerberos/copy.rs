@@ -90,9 +90,9 @@ impl TicketCopy {
     pub(super) fn update_links(&self, has_expired: bool) {
         let runtime_directory = runtime_directory();
 
-        // An expired copy normally keeps its link, because the job may run `kinit`. The link goes while the user is
-        // logged in, because it could make that login's cache unusable. A file cache alone may be a leftover, so a
-        // login must have a runtime directory too.
+        // An expired copy normally keeps its link, because the job may run `kinit`. It loses the link while the user
+        // is logged in, because the link could make that login's cache unusable. A file cache alone may be a leftover,
+        // so a login must have a runtime directory too.
         if has_expired && is_own_directory(Path::new(&runtime_directory)) && has_file_cache(LINK_DIRECTORY) {
             self.remove_directory(LINK_DIRECTORY);
         } else {

@@ -36,7 +36,7 @@ pub(super) fn start(copy: &TicketCopy, owner: &HostProcess, original: &KerberosT
 
     let mut command = Command::new("/proc/self/exe");
     command.arg0("peermon");
-    // Another process may outlive this login, so its renewer must too.
+    // An owner other than this process may outlive this login, so its renewer must too.
     if owner.pid.cast_unsigned() != process::id() {
         command = logind::command_surviving_logout(&executable::installed_path()?)
             .ok_or_else(|| io::Error::other("this host ends your processes at logout"))?;

@@ -1,8 +1,8 @@
 //! Lets a user's jobs skip a host on which they keep failing, without logging in to it first.
 //!
 //! After several quick failures, a host *declines* the user's jobs for a while. The job that gets this answer stores it
-//! here, in one file per host. Later unattended jobs read the file, and skip the host until the time `until`, which is
-//! at most a minute away. `peermon jobs` warns about the host for a day.
+//! here, in one file per host. Later unattended jobs read the file, and prefer other hosts until the time `until`,
+//! which is at most a minute away. `peermon jobs` warns about the host for a day.
 //!
 //! A foreground job that succeeds on the host removes the entry. If a write fails, the host is simply asked again.
 

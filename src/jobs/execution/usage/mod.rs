@@ -90,8 +90,8 @@ impl UsageMonitor {
 
     /// Samples the job in rounds, and pauses so that sampling takes little CPU time.
     ///
-    /// Each round reads the kernel's cheap counters. It then sleeps 1,000 times as long as that took, but at least a
-    /// second: a reading of 3 ms is followed by a sleep of 3 s.
+    /// Each round reads the kernel's cheap counters. It then sleeps for 1,000 times the CPU time that this took, but at
+    /// least a second: a reading of 3 ms is followed by a sleep of 3 s.
     ///
     /// Measuring the memory is costly, so `Pace` decides which rounds do it. That cost does not lengthen the sleep.
     fn keep_sampling(&self, ticket: Option<&ReservationTicket>) {
