@@ -1,6 +1,6 @@
 //! The interface between the gossip node and its *components*, each of which runs one part of the protocol.
 //!
-//! A component changes only its own state. It reads the node through a [`GossipContext`], and returns [`Effect`]s,
+//! A component owns its state and deadline. It reads the node through a [`GossipContext`], and returns [`Effect`]s,
 //! which the node applies in order. An effect can cause further ones, but only simple ones such as sending a message,
 //! so the chain always ends.
 //!
@@ -109,8 +109,8 @@ pub(crate) enum Effect {
     /// Start a handshake.
     SendHello(SocketAddr),
     LogEvent(Event),
-    /// Replace our session if it has no key pair. Another host may have sent in it, so that our datagrams look like
-    /// replays.
+    /// Replace our session if it has no key pair. Another host may have used it, which makes our datagrams look
+    /// like replays.
     SessionMayBeExhausted,
     /// Replace the exhausted session, subject to a rate limit.
     ReplaceSession,

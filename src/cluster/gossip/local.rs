@@ -231,7 +231,7 @@ impl LocalHost {
     /// Stops marking reports as unavailable, because `member` was heard.
     ///
     /// `member` may have got a marked report in a handshake, so it is sent the next report directly. After a mass
-    /// failure, no other host may be left to forward the broadcast.
+    /// failure, there may be no other host left to forward the broadcast.
     pub fn end_isolation(&mut self, member: NodeId, out: &mut Effects) {
         self.first_peer_after_isolation = Some(member);
         self.set_advertises_isolation(false, out);
@@ -477,7 +477,7 @@ impl LocalHost {
         self.request_session(cx, cx.settings.interval, out);
     }
 
-    /// Replaces the session (our identity for encryption) if it has no key pair. Another host can send in such a
+    /// Replaces the session (our identity for encryption) if it has no key pair. Another host can use such a
     /// session, and peers then reject our own datagrams as replays.
     pub fn replace_session_if_keyless(&mut self, cx: &GossipContext, out: &mut Effects) {
         if !self.keys.session().has_key() {

@@ -4,7 +4,7 @@
 //! to one member of each group, its *relay*. The relay collects records from many origins, and sends them to its group
 //! as a *bundle*. Every host plays both roles.
 //!
-//! Up to 20 hosts use *direct mode* instead: each host is its own group, so the handover is the only hop.
+//! A cluster of up to 20 hosts uses *direct mode*: each host is its own group, so the handover is the only hop.
 //!
 //! Periodic reports are *routine*. Everything else is *urgent*, including a *suspicion* that a host has crashed and the
 //! newer report with which that host *refutes* it. See `docs/internals/gossip.md`.
@@ -523,7 +523,7 @@ impl BroadcastContext<'_> {
 
     /// Sends `records` to the best relay of each group, preferring those not in `already_tried_relays`.
     ///
-    /// That list is empty on the first transmission. Our own group is then skipped, because this host relays to it.
+    /// If that list is empty, our own group is skipped, because this host is its first relay.
     fn send_to_relays(
         &mut self,
         cx: &GossipContext,

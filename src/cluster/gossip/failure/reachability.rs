@@ -104,7 +104,7 @@ impl Reachability {
 
     /// Records that `id` was alive at `alive_at`. If it was already ignoring our pings then, it is unreachable.
     ///
-    /// The arrival of a record is not reported here if another host had suspected `id` of having crashed.
+    /// The node does not call this for a new record if another host had suspected `id` of having crashed.
     pub fn record_peer_alive(&mut self, cx: &GossipContext, id: NodeId, alive_at: Timestamp, out: &mut Effects) {
         if self.unanswered_since.get(&id).is_some_and(|since| alive_at > *since) {
             self.mark_unreachable(cx.now, id, out);

@@ -134,8 +134,8 @@ impl Discovery {
 
         if has_become_isolated {
             out.push(Effect::LogEvent(Event::Isolated));
-            // Peers may be silent because they reject our datagrams as replays. That happens if another host has sent
-            // in our session (our identity for encryption), which is possible if the session has no key pair. The
+            // Peers may be silent because they reject our datagrams as replays. That happens if another host has used
+            // our session (our identity for encryption), which is possible if the session has no key pair. The
             // effect replaces such a session. A host that never had peers keeps its session, because its first peer may
             // be about to answer.
             if self.has_heard_from_member {

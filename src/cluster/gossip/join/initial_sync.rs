@@ -121,7 +121,7 @@ impl InitialSync {
         self.peers_with_our_metadata.clear();
     }
 
-    /// Whether this host need not forward a metadata record to its group, as it normally would for the record's owner.
+    /// Whether this host may skip a metadata record that its owner has asked it to forward to this host's group.
     /// When a whole cluster starts, the group's members fetch such records in their own syncs. A member that has not
     /// will request the record on the owner's next report.
     ///
@@ -250,7 +250,7 @@ impl InitialSync {
     }
 
     /// Picks up to three distinct peers. Each attempt draws a random host, and takes a contact in its group, or else
-    /// the host itself. Every second attempt draws from the recently discovered hosts.
+    /// the host itself. Every second attempt draws from the recently discovered hosts, if there are any.
     fn choose_sync_peers(&self, cx: &GossipContext, rng: &mut SeededRng) -> Vec<NodeId> {
         let mut peers = Vec::with_capacity(PEERS_PER_ROUND);
         for attempt in 0..4 * PEERS_PER_ROUND {

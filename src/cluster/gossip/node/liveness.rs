@@ -192,9 +192,9 @@ impl Node {
     /// Raises `accuser`'s suspicions again in our own name, after its signing key has changed, as in a restart. A host
     /// that missed one of them would reject the old signature as forged.
     ///
-    /// Only a *signing successor* does this: a neighbour of the suspect, if both sign their records. A suspect stays
-    /// available for a short grace period, during which `accuser` must be a signing successor too. A dead host needs no
-    /// suspicion.
+    /// Only a *signing successor* does this: a neighbour of the suspect, if both sign their records. A suspicion that
+    /// has not taken effect yet (its *grace period*) is renewed only if `accuser` is a signing successor too. A dead
+    /// host needs no suspicion.
     pub(super) fn renew_suspicions_by(&mut self, now: Timestamp, accuser: NodeId) {
         let cx = self.context(now);
         let mut suspects = Vec::new();

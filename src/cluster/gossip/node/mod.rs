@@ -373,7 +373,7 @@ impl Node {
                     });
                 }
             }
-            // The sender holds this version of our records, and ignores lower ones.
+            // The sender has rejected one of our records, and asks us to continue above `version`.
             Message::YourVersion { version } => {
                 self.with_components(now, |components, cx, out| {
                     components.local_host.handle_own_version_from_peer(cx, version, out)

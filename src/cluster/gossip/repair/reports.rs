@@ -169,8 +169,8 @@ impl ReportRepair {
         }
     }
 
-    /// Finds a host of which three or more reports in a row were missed, and removes it from `overdue_versions`. The
-    /// caller asks that host directly, at most once per missed report.
+    /// Finds a responsive host whose last three or more reports were missed, and removes it from `overdue_versions`.
+    /// The caller asks that host directly, at most once per missed report.
     fn take_repeatedly_missed_host(
         &mut self,
         cx: &GossipContext,

@@ -140,8 +140,8 @@ impl LiveSet {
             let state = self.state_of(now, host, id == local_id);
             *counter_for_state(&mut live_set.counts, state) += 1;
 
-            // A host that is accused of having crashed becomes suspect after a grace period, and is logged
-            // `SUSPICION_LOG_DELAY` later. Schedule a refresh for whichever of these times comes next.
+            // A host that is accused of having crashed has a grace period to refute that. It then becomes suspect, and
+            // is logged `SUSPICION_LOG_DELAY` later. Schedule a refresh for whichever of these times comes next.
             let grace_deadlines =
                 host.suspicion_grace_end().into_iter().flat_map(|end| [end, end.after(SUSPICION_LOG_DELAY)]);
             let next_grace_deadline = grace_deadlines.filter(|end| *end > now).min();

@@ -224,7 +224,8 @@ impl Host {
         }
     }
 
-    /// When the entry is removed: `tombstone_lifetime` after its newest record, or `dead_age` if it has no metadata.
+    /// When the entry is removed: `tombstone_lifetime` after its newest record, or `dead_age` after it if the host has
+    /// no metadata.
     ///
     /// A report counts as at most `dead_age` old on arrival, so that a false age cannot remove a host with metadata at
     /// once.

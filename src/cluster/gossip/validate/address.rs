@@ -33,8 +33,8 @@ const VALIDATIONS_MAX: usize = 4_096;
 /// Above this many validations no further metadata records are held, which bounds memory.
 const PENDING_METADATA_MAX: usize = 1_024;
 
-/// To *echo* metadata is to send it to the host that it describes, which supersedes it if it is forged. Metadata from a
-/// third party is echoed only by that host's *ring neighbours*: this many hosts on each side of it in id order.
+/// To *echo* metadata is to send it to its *owner*, the host that it describes, which supersedes a forgery. Metadata
+/// from a third party is echoed only by the owner's *ring neighbours*: this many hosts on each side in id order.
 const ECHOING_NEIGHBOURS_PER_SIDE: usize = 3;
 
 #[derive(Clone, Debug, Default)]

@@ -4,8 +4,8 @@
 //! A host is verified once it answers a handshake, or members at two other addresses *vouch* for it (confirm it). A
 //! member vouches by sending the host's records, or a *digest* (a hash of its table) that matches ours.
 //!
-//! Vouching spares a large cluster from handshakes between all pairs. New metadata arrives through two relays, which
-//! both vouch. A joining host handshakes with two [`contacts`] in each other *group* (the hosts that share an id
+//! Vouching spares a large cluster from handshakes between all pairs. A new host's metadata arrives through two relays,
+//! which both vouch. A joining host handshakes with two [`contacts`] in each other *group* (the hosts that share an id
 //! prefix), and they vouch for the rest of it.
 
 use std::collections::{BTreeMap, BTreeSet};
