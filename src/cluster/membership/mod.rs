@@ -448,8 +448,8 @@ impl Membership {
         self.is_messaging_disabled = is_messaging_disabled;
     }
 
-    /// Stops using an IP family in which this host gets no replies. For example, if that is IPv4, each member that also
-    /// has an IPv6 address is contacted there. `None` restores the advertised addresses.
+    /// Avoids an IP family in which this host gets no replies, although other hosts may. For example, if that is IPv4,
+    /// each member that also has an IPv6 address is contacted there. `None` restores the advertised addresses.
     pub fn avoid_address_family(&mut self, now: Timestamp, unresponsive_ip_family: Option<Family>) {
         if self.unresponsive_ip_family != unresponsive_ip_family {
             self.unresponsive_ip_family = unresponsive_ip_family;

@@ -461,7 +461,7 @@ impl Session {
         }
 
         // Every member also has its own rate limit. For any sender but a verified member, count the bytes received,
-        // because our replies must not exceed them.
+        // which limit the size of our replies.
         match member {
             Some(id) if !self.senders.allow_datagram(now, id) => return Err(RejectReason::MemberRateLimit),
             Some(_) if is_verified => {}
