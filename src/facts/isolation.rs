@@ -10,7 +10,8 @@ use crate::model::HostView;
 
 const FACT_NUMBER: u32 = 44;
 
-/// The fact has no content. Its changes are never urgent (`|_, _| false`), because gossip broadcasts them anyway.
+/// The fact has no content. Its changes are never urgent (`|_, _| false`), because gossip broadcasts them anyway,
+/// without the rate limit on urgent facts.
 pub(super) const ISOLATED_HOST_FACT: Fact =
     Fact::optional(FACT_NUMBER, FactKind::Report, &[], <[u8]>::is_empty, |_, _| false);
 

@@ -146,8 +146,8 @@ impl HistoryFile {
 impl History {
     /// The journal entry for `steps`. `step_offset` is added to each step, for a history that numbers them differently.
     ///
-    /// A complete entry has every host's history, and the periods in which all hosts were observed. Any other entry has
-    /// only this host and those with events.
+    /// An entry has the first step, the number of steps, the periods in which all hosts were observed, and each host's
+    /// history. Unless it `is_complete`, it lists no such periods, and has only this host and those with events.
     pub(super) fn encode_journal_entry(&self, steps: Steps, step_offset: i64, is_complete: bool) -> Vec<u8> {
         let to = Recipient { step_offset, gets_user_counts: true };
         let mut out = Writer::default();

@@ -152,7 +152,8 @@ impl HostLog {
         }
 
         let is_own_account = event.kind == EventKind::Left || matches!(event.reason, UNCLEAN_STOP | SUSPENDED);
-        // `end` is when the host went down.
+        // `end` is the end of the run. For the host's own account, it includes any further time in which peers saw the
+        // host up.
         let end = match self.seen_by_peers_until(run.steps.end) {
             Some(end) if is_own_account => end,
             _ => run.steps.end,

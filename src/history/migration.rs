@@ -240,9 +240,9 @@ fn has_sample(column: &[u8], cell: &Steps, latest_step: u64) -> bool {
     cells.len() >= 2 && cells[2 * ring_index(cell.start / STEPS_PER_CELL, cells.len() / 2)] != MISSING_SAMPLE
 }
 
-/// Derives the presence before the last day. The archive only counts each hour's cells up and down, so an outage is
-/// placed at the hour's first departure, or else at its start. In a fully observed hour, two cells down and a crash at
-/// 10:18 give an outage from 10:20 to 10:30.
+/// Derives presence from the archive, which only counts each hour's cells up and down. An outage is therefore placed at
+/// the hour's first departure, or else at its start. In a fully observed hour, two cells down and a crash at 10:18 give
+/// an outage from 10:20 to 10:30.
 fn add_archived_presence(log: &mut HostLog, hours: &[u8], end_hour: u64) {
     let hours: Vec<(u64, &u8)> = (1..end_hour).rev().zip(hours).collect();
     for (hour, byte) in hours.into_iter().rev() {

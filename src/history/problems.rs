@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use super::event::EventKind;
 use crate::facts::{Problem, Severity};
 
-/// A problem counts as ended once it has been absent for 30 s. A restarted daemon reports no problems until its checks
-/// have run three times, and that pause must not look like a recovery.
+/// A problem counts as ended once it has been absent for 30 s. After a daemon restarts, a check reports nothing until
+/// its third run, and that pause must not look like a recovery.
 const RECOVERY_STEPS: u64 = 6;
 
 /// The longer wait after a time in which the host was down or not observed: three minutes, which covers checks that run

@@ -224,7 +224,8 @@ impl Recorder {
             past.store_event(local_id, Event { step: new_start, kind: EventKind::Back, reason: "" });
         }
 
-        // As after a restart, hosts that appear in the next 30 s get no `joined` event.
+        // Derive the hosts' states last, when all events are stored. As after a restart, hosts that appear in the next
+        // 30 s get no `joined` event.
         past.adopt_logged_states();
         past.is_sampling = true;
         past.startup_end_step = past.step + STARTUP_STEPS;

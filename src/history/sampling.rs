@@ -7,8 +7,9 @@
 //! - This daemon was *absent*: stopped or suspended.
 //! - This host has lost its network, so all peers look dead. `self.contact` detects that if there are several peers.
 //!
-//! A host is *tracked* once it has been heard or found dead since the last such interruption. This module logs the
-//! failures of tracked hosts, and `missing.rs` decides about the others.
+//! A host is *tracked* once it has been heard or found dead. It stops being tracked after an absence, or if it looks
+//! down while this host has no network. This module logs the failures of tracked hosts, and `missing.rs` decides about
+//! the others.
 
 use super::event::{Event, EventKind};
 use super::log::{HostLog, SUSPENDED, UNCLEAN_STOP};
