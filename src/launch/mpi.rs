@@ -16,7 +16,7 @@ const BINDING_VARS: [&str; 2] = ["OMPI_MCA_hwloc_base_binding_policy", "PRTE_MCA
 /// wins anyway.
 ///
 /// They are spelled as in `MpiSettings`: `--cpus-per-proc` contains `cpus_per_proc`, and `--map-by slot:PE=4` contains
-/// `:pe=`. A leading space matches the start of a word.
+/// `:pe=`. A leading space matches the start of a word, and `binding_policy=` matches an environment variable.
 const BINDING_KEYWORDS: &[&str] = &[
     "binding_policy=",
     " hwloc_base_binding_policy",

@@ -3,8 +3,8 @@
 //! Each *round* ranks the hosts, asks the best for a *grant* (a reservation) if the work needs one, and probes their
 //! sshd. Rounds repeat until enough hosts have passed both steps.
 //!
-//! A host that has failed is *excluded*: it is not used for a while, or for good. A host on which the user's earlier
-//! jobs have failed is *avoided*: it is used only if there are too few better ones.
+//! After a failure, a host can be *excluded*: it is not used for a while, or for good. A host that is blamed for
+//! failing the user's jobs is *avoided*: it is used only if there are too few better ones.
 
 use std::collections::BTreeMap;
 
@@ -166,8 +166,7 @@ impl Attempt<'_, '_> {
         if self.requester.needs_reservation() {
             hosts = self.requester.order_candidates(hosts);
             if !self.launcher.has_candidate_limit() {
-                // Hosts that seem to have room can refuse, so each round may ask more hosts than have been asked so
-                // far.
+                // Hosts that seem to have room can refuse, so the limit grows with each host that has been asked.
                 limit = limit.max(QUEUED_HOSTS_MAX) + self.requester.waiter.asked_host_count();
             }
         }

@@ -176,9 +176,9 @@ impl ReservationRequester {
 
     /// Takes enough hosts or none, so that two competing requests cannot deadlock.
     ///
-    /// Two requests that both need hosts `a` and `b` could still take one each in every round. A request that has once
-    /// got too few therefore asks in the order of host ids. The request that loses `a` then stops, and leaves `b` to
-    /// the other.
+    /// Two requests that both need hosts `a` and `b` could still take one each in every round. Once a request has got
+    /// some hosts but too few, it therefore asks in the order of host ids. The request that loses `a` then stops, and
+    /// leaves `b` to the other.
     pub(super) fn reserve_enough_hosts_or_none(
         &mut self,
         HostSelectionRound { client, table, ranking, .. }: &mut HostSelectionRound<'_>,

@@ -30,8 +30,8 @@ impl ReservationRequester {
         !host.collector && query.could_become_eligible(host, table) && self.has_requested_gpus(host) == Some(true)
     }
 
-    /// Fails if too few known hosts could ever satisfy the request. Logins and host listings are checked only if they
-    /// want GPUs.
+    /// Fails or warns if too few known hosts could ever satisfy the request. Logins and host listings are checked only
+    /// if they want GPUs.
     pub(super) fn check_request_is_feasible(
         &mut self,
         query: &HostQuery,
@@ -66,8 +66,9 @@ impl ReservationRequester {
         let mut down_hosts_note = String::new();
         if will_wait {
             // Also count the hosts that have been down for so long that they have left the table. Their sizes and
-            // labels (*readings*) may be unknown. Where those matter, the host is `undecided`, and is only named in the
-            // message.
+            // labels (*readings*) may be unknown. Such a host is `undecided`, and only named in the message, if the
+            // request needs readings. The same holds if a limit rules out a matching host, since it might apply there
+            // too.
             let needs_readings = self.needs_readings(query) || capable_host_count < matching_hosts.len();
             let known_hosts = query.known_hosts(table).hosts;
             // `known_hosts` starts with the hosts of `table`, and the expired ones follow.

@@ -128,8 +128,8 @@ pub(crate) struct ReservationRequester {
     is_registered: bool,
     /// Why the last round failed.
     wait_reason: Option<WaitReason>,
-    /// When the request first found a host eligible that had failed it. 10 s later, the user's other requests may
-    /// overtake it.
+    /// When the request first met an eligible host on which it had failed before. After 10 s, the user's later requests
+    /// may overtake it.
     avoiding_hosts_since: Option<Timestamp>,
     /// The hosts whose last claim also described the job, which older daemons do not understand.
     hosts_sent_claim_details: BTreeSet<NodeId>,

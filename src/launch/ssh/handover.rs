@@ -38,7 +38,7 @@ const DEFAULT_SHELL: &str = "/bin/sh";
 
 pub(crate) struct SshSocketPasser {
     helper: handover::SocketPassingHelper,
-    /// The shell that started the helper. It is kept only to be reaped.
+    /// The shell that started the helper. It is kept only to be reaped, because ssh would leave it as a zombie.
     shell_process: Child,
     program: String,
 }
@@ -110,8 +110,8 @@ fn is_shell_silent(shell: &Path, program: &str) -> bool {
     run_as_proxy_command(shell, &format!("exec '{program}' --version")).is_some_and(|output| output == version_line())
 }
 
-/// bash always reads BASH_ENV. In a ProxyCommand it also reads ~/.bashrc, unless SHLVL shows that it runs below another
-/// shell.
+/// bash always reads BASH_ENV. If its input is a socket, as in a ProxyCommand, it also reads ~/.bashrc, unless SHLVL
+/// shows that it runs below another shell.
 fn bash_reads_startup_file() -> bool {
     let value = |name| env::var(name).unwrap_or_default();
     !value("BASH_ENV").is_empty()

@@ -117,8 +117,8 @@ impl<'a> PlainLogins<'a> {
 
         let names = known_hosts::lookup_names(&host.destination, config);
         let present = self.known_hosts.find(&names, config)?;
-        // The destination has no entry and gets none. The name may pass through a certificate authority or a laxer
-        // check.
+        // The destination has no entry and gets none. ssh may still accept the name, because of a certificate authority
+        // or a laxer StrictHostKeyChecking.
         if present.is_empty() && trusted.iter().all(|entry| entry.role == KeyRole::Authority) {
             self.unverifiable_hosts.insert(host.name.to_owned());
         }

@@ -71,7 +71,7 @@ impl HostSettings {
         let mut lines = vec![format!("HostName {}", hostname.replace('%', "%%")), format!("HostKeyAlias {name}")];
         let mut config = ssh.config_for(ssh.alias, &lines);
 
-        // The host's own `RemoteCommand` would make ssh refuse any other command, such as scp's. It can apply here
+        // The host's own `RemoteCommand` would make ssh refuse any other command, such as rsync's. It can apply here
         // through `Match final`. Turn it off, unless it would also apply with the host's address.
         let address_line = format!("HostName {}", host.address);
         if !accepts_command(&config)
