@@ -40,8 +40,8 @@ pub fn try_acquire(path: &Path) -> io::Result<Option<Lock>> {
 
 /// Creates a directory and waits for its lock. Unlike a file's lock, this needs no lock service on NFS.
 ///
-/// Returns `None` on error or timeout. It also does once `is_done` reports that another process has done the work for
-/// which the lock was wanted.
+/// Returns `None` on error or timeout, or as soon as `is_done` reports that another process has done the work for which
+/// the lock was wanted.
 pub(crate) fn wait_for_directory(path: &Path, timeout: Duration, is_done: impl Fn() -> bool) -> Option<Lock> {
     let deadline = clock::now().after(timeout);
     while !is_done() && clock::now() < deadline {

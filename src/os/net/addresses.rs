@@ -129,8 +129,8 @@ pub(crate) fn find_local_address(matches: impl Fn(IpAddr) -> bool) -> Option<Loc
 
 /// The IPv4 addresses of the interfaces that are up, except loopback.
 ///
-/// This finds addresses that [`local_addresses`] misses, such as Tailscale's. They must not be advertised as secondary
-/// addresses, or logins would use the tunnel.
+/// Unlike [`local_addresses`], this finds a /32 whose routes are in another table, as with Tailscale. Such an address
+/// must not be advertised as a secondary one, or logins would use the tunnel.
 fn netlink_addresses() -> Vec<LocalAddress> {
     let links = links::list_links();
     let mut addresses = Vec::new();
@@ -346,7 +346,7 @@ fn default_address(
     let mut candidates: Vec<IpAddr> = on_default_route.filter(|address| external.contains(address)).collect();
     candidates.extend(external);
     // The last resort is a host-internal bridge, such as Docker's. A host that already advertises another address does
-    // not switch to it, because a lost DHCP lease usually returns.
+    // not switch to the bridge, because a lost DHCP lease usually returns.
     let usable_addresses = usable.map(|local| local.address);
     candidates.extend(
         usable_addresses.filter(|address| requirements.current_address.is_none_or(|current| current == *address)),

@@ -27,8 +27,8 @@ use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg}
 use crate::os::entropy;
 use crate::os::process::privileges;
 
-/// How long the helper waits for the opener, and then for the taker: half of sshd's default `LoginGraceTime`. A later
-/// taker connects to sshd by itself.
+/// How long the helper waits for the taker: half of sshd's default `LoginGraceTime`. A later taker connects to sshd by
+/// itself.
 const SOCKET_PASSING_TIMEOUT: Duration = Duration::from_secs(60);
 
 const SOCKET_NAME_PREFIX: &str = "peermon-connection-";
