@@ -107,13 +107,21 @@ fn sweep_gets_each_warning_once() {
     for (options, variable) in [("--detach --log %a", "SEED"), ("", "PARALLEL_SEQ")] {
         let submit = |number: u8| {
             let mut command = cluster.shell(&format!("run --gpu 2 {options}"), "./docker run --gpus all image");
-            Caller::spawn(command.env(variable, number.to_string()).stdin(Stdio::null())).finish().stderr
+            Caller::spawn(command.env(variable, number.to_string()).stdin(Stdio::null())).finish()
         };
-        let messages: String = (1..=3).map(submit).collect();
+        let outcomes = [1, 2, 3].map(submit);
+        let messages: String = outcomes.iter().map(|outcome| outcome.stderr.as_str()).collect();
         assert_eq!(messages.matches(WARNING).count(), 1, "{messages}");
         assert_eq!(messages.matches("no job arrays").count(), options.matches("%a").count(), "{messages}");
+
+        // Wait for one job at a time, so that each has its own deadline.
+        if options.contains("--detach") {
+            for outcome in &outcomes {
+                let mut wait = cluster.hosts[0].job_command(&format!("wait {}", outcome.stdout));
+                assert_eq!(Caller::spawn(&mut wait).finish().code, Some(0));
+            }
+        }
     }
-    assert_eq!(Caller::spawn(&mut cluster.hosts[0].job_command("wait --all")).finish().code, Some(0));
 }
 
 #[test]

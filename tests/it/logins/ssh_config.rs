@@ -332,8 +332,8 @@ fn stale_host_choice_files_are_removed() {
     home.run_ssh(&daemon, "-G lab");
 
     // A file is stale if it is over 5 s older than the newest, which a slow machine may take that long to write.
-    let picks = fs::read_dir(home.ssh_path("peermon/picks")).unwrap();
-    let newest_at = picks.map(|pick| pick.unwrap().metadata().unwrap().modified().unwrap()).max().unwrap();
+    let used_picks = || fs::read_dir(home.ssh_path("peermon/picks/read")).unwrap();
+    let newest_at = used_picks().map(|pick| pick.unwrap().metadata().unwrap().modified().unwrap()).max().unwrap();
     let is_stale = newest_at > written_at + Duration::from_secs(5);
     assert_eq!(foreign_pick.exists(), !is_stale, "until then, its owner may still read it");
 
@@ -341,8 +341,9 @@ fn stale_host_choice_files_are_removed() {
     home.run_ssh(&daemon, "-G lab");
     assert!(!foreign_pick.exists());
     home.run_ssh(&daemon, "-G lab");
-    let remaining = fs::read_dir(home.ssh_path("peermon/picks")).unwrap().count();
-    assert_eq!(remaining, 1, "the pick file of an exited ssh must be removed");
+    let unused_picks = fs::read_dir(home.ssh_path("peermon/picks")).unwrap().flatten();
+    assert_eq!(unused_picks.filter(|entry| entry.path().is_file()).count(), 0);
+    assert_eq!(used_picks().count(), 1, "the pick file of an exited ssh must be removed");
 }
 
 #[test]
