@@ -78,10 +78,7 @@ pub enum Decision {
     /// Stop the launch or check, unless the job has started.
     Stop(StopReason),
     /// Report that the job's group is delayed until its next check.
-    Delay {
-        cause: String,
-        pause: Duration,
-    },
+    Delay { cause: String, pause: Duration },
     /// Report that the delay is over.
     Release,
     /// Record the job's end. The dispatcher has forgotten it.
