@@ -100,6 +100,9 @@ pub(super) fn check(
         && let Some(host) = inconclusive_host
     {
         accepting_host = check_hosts(vec![host])?.accepting_host;
+        if accepting_host.is_some() {
+            warn_about_unreachable_host(&failed_hosts, plan);
+        }
     }
 
     // ssh may have added a host key.
@@ -254,21 +257,26 @@ fn judge_failures(
     }
 
     let plan = search.plan;
-    let (unusable, unreachable): (Vec<_>, Vec<_>) = failed_hosts.iter().partition(|failed| cannot_start_job(failed));
-    let first_failure = |hosts: &[&FailedHost]| hosts.first().and_then(|failed| failed.status.failure.clone());
+    let unusable: Vec<_> = failed_hosts.iter().filter(|failed| cannot_start_job(failed)).collect();
     // A host that was not asked, or did not answer, may have a suitable peermon.
     let may_other_host_succeed =
         unusable.len() < host_count && unusable.iter().all(|failed| failed.kind == StartFailure::NoPeermon);
-    match first_failure(&unusable) {
+    match unusable.first().and_then(|failed| failed.status.failure.clone()) {
         Some(failure) if !may_other_host_succeed => return Err(failure),
         Some(failure) => plan.warn_once(format_args!("{}; the job will look for another host", failure.message)),
         None => {}
     }
 
-    if let Some(failure) = first_failure(&unreachable) {
+    warn_about_unreachable_host(failed_hosts, plan);
+    Ok(PrecheckOutcome::Unattended)
+}
+
+/// Reports the first host at which the check got no answer about the login or the job.
+fn warn_about_unreachable_host(failed_hosts: &[FailedHost], plan: &JobPlan) {
+    let unreachable = failed_hosts.iter().find(|failed| !cannot_start_job(failed) && !failed.kind.needs_user());
+    if let Some(failure) = unreachable.and_then(|failed| failed.status.failure.as_ref()) {
         plan.warn_once(format_args!("cannot check that unattended logins work: {}", failure.message));
     }
-    Ok(PrecheckOutcome::Unattended)
 }
 
 /// Fails if this host cannot write `log`, as it must for a job on several hosts. The flag is true if the path is at

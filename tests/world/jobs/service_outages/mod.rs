@@ -202,3 +202,8 @@ fn new_user_is_asked_about_the_best_host() {
 fn program_on_the_busy_desktop_alone_is_accepted() {
     run("program_on_the_busy_desktop_alone_is_accepted");
 }
+
+#[test]
+fn pass_on_the_desktop_does_not_hide_unreachable_hosts() {
+    run("pass_on_the_desktop_does_not_hide_unreachable_hosts");
+}

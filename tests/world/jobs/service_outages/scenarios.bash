@@ -562,3 +562,13 @@ program_on_the_busy_desktop_alone_is_accepted() {
     on 2 script -qec 'peermon run --detach -- scratch/report' /dev/null
     eventually grep -rq node2 placed
 }
+
+pass_on_the_desktop_does_not_hide_unreachable_hosts() {
+    start_desktop_network 0 0
+    set_load 2 30
+    eventually has_hosts 1 --where 'load > 20'
+    sed -i '1i Port 1' "$ADA/.ssh/config"
+
+    screen=$(on 2 script -qec 'peermon run --detach -- ./report' /dev/null)
+    grep 'cannot check that unattended logins work.*Connection refused' <<<"$screen"
+}
