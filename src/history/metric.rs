@@ -12,7 +12,7 @@ const ENCODED_VALUE_MAX: f64 = 254.0;
 /// The value of each byte.
 type Scale = [f32; MISSING_SAMPLE as usize];
 
-/// The end of [`LOAD_SCALE`].
+/// The end of [`LOAD_SCALE`], rounded down.
 pub(super) const LOAD_PERCENT_MAX: f64 = 1_525.0;
 
 /// Byte b stands for 6.25 × (2^(b/32) − 1) percent, which is nearly linear up to 6.25 %.

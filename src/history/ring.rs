@@ -2,7 +2,7 @@
 //!
 //! Each metric has a *column* of two ring buffers. One holds a sample for each *step* (5 s) of the last ten minutes.
 //! The other holds a mean and a maximum for each *cell* or *aggregate* (five minutes). Its length, `aggregate_count`,
-//! is 288 for a day. The *open* cell is the unfinished one.
+//! is 288 for a day, and less if the history is set to keep fewer hours. The *open* cell is the unfinished one.
 //!
 //! As time passes, the history calls `start_steps` to make room, and then `record_sample`. Readings from peers and
 //! files enter through `add`.
@@ -40,15 +40,18 @@ impl Default for MetricRingBuffer {
     }
 }
 
+/// One host's columns. The fields from `state` to `problems` play no part in this file: the history keeps them here
+/// between samples, to notice when the host goes down or a problem ends.
 #[derive(Clone, Debug)]
 pub(super) struct HostRingBuffers {
     /// The steps of the first and the latest sample.
     pub first_step: u64,
     pub last_step: u64,
     pub state: RecordedHostState,
-    /// Whether the daemon's table last showed it as suspect or dead. `state` follows only if that is believed.
+    /// Whether the daemon's table last showed it as suspect or dead. That can differ from `state`, because the history
+    /// does not count a host as failed while this daemon could not have heard it.
     pub is_down_in_table: bool,
-    /// The value of its seat label.
+    /// Where the machine stands, from a label such as `seat=B12-01`.
     pub seat: Option<String>,
     /// Whether it has been seen alive or found dead since this daemon was last stopped, suspended or isolated.
     pub is_tracked: bool,
@@ -139,7 +142,7 @@ impl HostRingBuffers {
         column
     }
 
-    /// The last ten minutes and the last day up to `step`. A cell is dated by its start.
+    /// The last ten minutes and the last day up to `step`, which is `ended_seconds` old. A cell is dated by its start.
     pub fn to_spans(&self, step: u64, aggregate_count: usize, ended_seconds: u64) -> (HistorySpan, HistorySpan) {
         let first = self.first_step.max((step + 1).saturating_sub(RECENT_SAMPLE_COUNT as u64));
         let current_aggregate_index = step / STEPS_PER_CELL;
@@ -167,6 +170,7 @@ impl HostRingBuffers {
         ended_seconds: u64,
         series: impl Fn(Metric, &MetricRingBuffer) -> MetricSeries,
     ) -> HistorySpan {
+        // `LISTED` is the beginning of `ALL`, so it lines up with the columns.
         let columns = Metric::LISTED.into_iter().zip(&self.columns);
         let all_series = columns.filter_map(|(metric, column)| Some(series(metric, column.as_deref()?))).collect();
         HistorySpan { step_seconds, ended_seconds, figures: all_series }
@@ -218,7 +222,7 @@ impl MetricRingBuffer {
     }
 
     /// Adds a reading for `steps` that comes from a peer or a file. It is merged with the `known_steps` that their cell
-    /// already has.
+    /// already has. The column must come from `column_with_cells`.
     pub fn add(&mut self, metric: Metric, steps: &Steps, reading: Reading, known_steps: u64, latest_step: u64) {
         let (mean, max) = reading.encode(metric);
         for step in steps.start.max((latest_step + 1).saturating_sub(RECENT_SAMPLE_COUNT as u64))..steps.end {
