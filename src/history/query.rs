@@ -3,6 +3,10 @@
 //!
 //! Time is counted in *steps* of 5 s. A host's *ring* holds its metrics of the last day, and the *archive* holds older
 //! ones. Its *log* holds its events, and its *presence*: when it was up or down.
+//!
+//! `self.step` is the present. `self.hosts` holds the rings, which expire when their host has not been up for a day.
+//! Rings and logs are stored by id, which changes with a host's address. A *timeline* joins all ids of one name, the
+//! latest first.
 
 use std::cmp::Reverse;
 
@@ -34,7 +38,6 @@ impl History {
         match query {
             HistoryQuery::Events => self.add_events(&mut reply, now, None, day),
             HistoryQuery::Host(name) => {
-                // A host that changed its address has several ids.
                 let mut rings: Vec<_> = self.logs_named(Some(name)).filter_map(|(id, _)| self.hosts.get(id)).collect();
                 rings.sort_by_key(|ring| Reverse(ring.last_step));
                 for ring in rings {
@@ -73,7 +76,6 @@ impl History {
     pub fn query_period(&self, now: Timestamp, name: Option<&HostName>, period: HistoryPeriod) -> HistoryReply {
         let mut reply = self.empty_reply(now, self.retention_hours);
         reply.without = self.unarchived_host_count();
-        // A timeline joins the data of all addresses that the host has had.
         if let Some(timeline) = name.and_then(|name| self.timelines().remove(name)) {
             let since_seconds = period.since_seconds.min(reply.since_seconds);
             reply.hosts.push(self.hourly_history(now, &timeline, HistoryPeriod { since_seconds, ..period }));
@@ -166,6 +168,7 @@ impl History {
     /// The host's present state. A supposedly live host that is absent from the latest sample is `unknown`. It is
     /// `suspected` instead if this daemon expected to hear it while cut off from its peers.
     fn latest_state(&self, ring: &HostRingBuffers) -> &'static str {
+        // `sampled_end` is the step after the latest sample, and `last_step` is the host's last step with readings.
         if !ring.state.is_alive() || ring.last_step + 1 >= self.sampled_end {
             return ring.state.as_str();
         }
@@ -273,7 +276,8 @@ fn last_change<'a>(events: &[Event<'a>], step: u64) -> Option<Event<'a>> {
 }
 
 /// The host's state at `step`. The presence decides whether it was up, and its last event only refines that, because
-/// events may have been missed or evicted. A host that was down without a logged departure is `unknown`.
+/// events may have been missed or evicted. A host that was down is `unknown` unless its last logged state is a
+/// *departure*: suspected, left or dead.
 fn state_at<'a>(log: &'a HostLog, presence: &Presence, ring: Option<&HostRingBuffers>, step: u64) -> &'a str {
     let events = log.events();
     let logged = last_change(&events, step).and_then(|event| event.state());

@@ -199,6 +199,8 @@ impl History {
         })
     }
 
+    /// The first period in which the lab was not observed, and about which `peer` has not answered yet. Short gaps do
+    /// not count.
     fn next_lab_gap(&self, peer: &HostLog) -> Option<Steps> {
         let unasked = peer.asked_about_lab.max(self.retention_start())..self.step;
         self.coverage.ranges(unasked, Status::Unknown).find(|gap| length(gap) >= GAP_STEPS_MIN)

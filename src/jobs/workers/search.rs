@@ -1,4 +1,7 @@
 //! Finds the host for the next worker of `peermon workers`. The search has its own thread, because it can block.
+//!
+//! `Attempts::connect` searches in rounds, without a time limit. Each round ranks the hosts, applies `filter_ranking`,
+//! and tries to reserve and reach one of the remaining hosts.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,6 +33,7 @@ pub(super) struct WorkerDemand {
     pub occupied_hosts: BTreeSet<NodeId>,
     /// Pauses all starts after the command has failed.
     pub waves: Waves,
+    /// Counts each host's failures, and excludes failing hosts.
     pub start_policy: StartPolicy,
     /// The hosts that have refused the login. They share one occasional retry, so that this host is not banned.
     pub login_refusals: LoginRefusals,
@@ -87,7 +91,8 @@ pub(super) fn serve_host_searches(
 impl WorkerDemand {
     /// Keeps the hosts that can take a worker now. Sets `refusal` if it fails because of refused logins.
     ///
-    /// An error with [`Exit::Success`] is no real failure: it only ends a search that is not needed.
+    /// After an error with `Exit::NoEligibleHost`, the search waits for another round. Other errors end it, and
+    /// [`Exit::Success`] means that it is not needed.
     fn filter_ranking(&self, ranking: &mut Ranking<'_>, refusal: &mut Option<Failure>) -> Result<(), Failure> {
         let Self { wanted_workers, active_workers, occupied_hosts, login_refusals, has_any_worker_started, .. } = self;
         let now = clock::now();
@@ -127,7 +132,8 @@ impl WorkerDemand {
         ranking
             .eligible
             .retain(|ranked| self.waves.may_start(now) && !self.start_policy.is_excluded(now, ranked.host.id));
-        // The last sort takes precedence: hosts that have not refused come first, ordered by their failed workers.
+        // Hosts that have not refused come first, those with the fewest failed workers leading. The others follow,
+        // starting with the one that was asked longest ago.
         ranking.eligible.sort_by_key(|ranked| self.start_policy.worker_failure_count(now, ranked.host.id));
         ranking.eligible.sort_by_key(|ranked| login_refusals.asked_at(ranked.host.id));
         if ranking.eligible.is_empty() {

@@ -28,6 +28,7 @@ pub struct ReservationEndpoint {
     pub ledger: ReservationLedger,
     /// The waiting jobs that were submitted on this host.
     pub queue: LocalQueue,
+    /// Tracks the local clients' claims, and keeps each answer for its client to collect.
     forwarder: ClaimForwarder,
     outbox: ClaimOutbox,
     events: BTreeSet<SubscriptionTopic>,
@@ -51,6 +52,8 @@ impl ReservationEndpoint {
     }
 
     /// Handles a local client's claim on `host`. `None` means that no answer has arrived yet.
+    ///
+    /// `pid` is the client's process. If that dies, `tick` cancels its claims, except those of older clients.
     pub fn claim(
         &mut self,
         now: Timestamp,
@@ -62,7 +65,7 @@ impl ReservationEndpoint {
         self.forward_claim(now, local_id, &OutgoingClaim { host, claim, details: None }, pid).map(|(answer, _)| answer)
     }
 
-    /// Handles a local client's claim, which may have details. `None` means that no answer has arrived yet.
+    /// Like `claim`, but the claim may have *details*, such as its user, job, CPUs and memory.
     pub fn forward_claim(
         &mut self,
         now: Timestamp,
