@@ -37,7 +37,10 @@ pub(crate) struct GossipContext<'a> {
     pub is_isolated: bool,
     /// Whether the initial sync is still running.
     pub is_joining: bool,
+    /// The table of all known hosts and their records.
     pub roster: &'a Roster,
+    /// A cache of the *live* hosts: those that are verified, and fresh, late or suspect. The *responsive* ones among
+    /// them are neither suspect nor unreachable.
     pub live_set: &'a LiveSet,
 }
 
@@ -119,10 +122,11 @@ pub(crate) enum Effect {
     /// Recompute which hosts are live and responsive.
     InvalidateLiveSet,
     RaiseSuspicion(NodeId),
-    /// A host has answered no ping since the given time.
+    /// A host has answered no ping since the given time. A later sign of life without an answer makes it *unreachable*.
     PingsUnanswered(NodeId, Timestamp),
     /// A host is known to be alive, though perhaps unreachable.
     MarkAlive(NodeId),
+    /// Ping a host to find out whether it is unreachable.
     CheckReachability(NodeId),
     /// Forget that we heard a suspect which never refuted, so that the suspicion takes effect here.
     ClearLastHeard(NodeId),

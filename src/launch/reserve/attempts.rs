@@ -1,7 +1,8 @@
 //! Finds hosts for a job, or for a login that waits or needs GPUs, and moves on to others when one fails.
 //!
 //! Each *round* ranks the hosts, asks the best for a *grant* (a reservation) if the work needs one, and probes their
-//! sshd. Rounds repeat until enough hosts have passed both steps.
+//! sshd. Rounds repeat until enough hosts have passed both steps, or the time is up. A round that lacks hosts is
+//! repeated. So is one that sets `are_hosts_unreachable`, if the request may wait. Any other failure is final.
 //!
 //! After a failure, a host can be *excluded*: it is not used for a while, or for good. A host that is blamed for
 //! failing the user's jobs is *avoided*: it is used only if there are too few better ones.
@@ -164,6 +165,7 @@ impl Attempt<'_, '_> {
             .remove_excluded_hosts(clock::now(), &mut hosts, |host| host.id, 1)
             .map_err(|host| self.exclusion_failure(host))?;
         if self.requester.needs_reservation() {
+            // Ask the hosts that seem to have room first, and then a shortlist of the busy ones.
             hosts = self.requester.order_candidates(hosts);
             if !self.launcher.has_candidate_limit() {
                 // Hosts that seem to have room can refuse, so the limit grows with each host that has been asked.
@@ -190,6 +192,7 @@ impl Attempt<'_, '_> {
     fn connect_to_first_granting_host(&mut self, hosts: Vec<&HostView>) -> Result<Connection, Failure> {
         let mut last_failure = None;
         for host in hosts {
+            // A host that was not chosen by rank, such as the user's last one, may be drained.
             last_host::check_not_drained(host)?;
             let Some(grant) = self.requester.request_reservation(self.round.client, host, self.launcher.console())
             else {
@@ -237,6 +240,7 @@ impl Attempt<'_, '_> {
             }
         }
 
+        // A failed probe excludes its host, so the next pass tries another.
         loop {
             let eligible = &mut self.round.ranking.eligible;
             let result =

@@ -50,7 +50,7 @@ impl ReservationRequester {
         self.started_unix_micros = self.started_unix_micros.saturating_sub(INTERACTIVE_HEAD_START_MICROS);
     }
 
-    /// Registers the request if it has to queue. Returns whether it may ask hosts now.
+    /// Registers the request if it has to queue. Returns whether it may ask hosts now. Older daemons have no queue.
     pub(super) fn enqueue_and_check_turn(&mut self, client: &mut Client) -> Result<bool, ClientError> {
         // A job that needs no reservation queues only once it has had to wait.
         let must_queue = self.needs_reservation() || self.purpose == ReservationPurpose::Job && self.has_waited;
@@ -68,6 +68,7 @@ impl ReservationRequester {
         let mut has_reported = false;
         let mut reconnect_delay = RECONNECT_DELAY_MIN;
 
+        // Close the subscription that wakes the request between rounds. The loop opens another, for its turn.
         self.subscription = None;
         self.has_waited = true;
         self.wait_reason = None;
@@ -115,7 +116,8 @@ impl ReservationRequester {
         self.waiter.end_round(clock::now());
     }
 
-    /// Reports a new reason at once, because the next round may be seconds away. That round repeats a report that fails.
+    /// Tells the daemon at once if a registered request has a new reason to wait, because the next round may be seconds
+    /// away. After an error, `client` is unusable (`connection_error`), and the next round reports the reason.
     pub(super) fn update_wait_reason(&mut self, client: &mut Client, reason: WaitReason) {
         if self.wait_reason.replace(reason) != Some(reason) && self.is_registered && self.connection_error.is_none() {
             self.connection_error = self.report_waiting(client).err();
@@ -143,6 +145,7 @@ impl ReservationRequester {
         Ok((subscription, position))
     }
 
+    /// Registers the request in the daemon's queue, or updates its status there.
     fn report_waiting(&mut self, client: &mut Client) -> Result<QueuePosition, ClientError> {
         let now = clock::now();
         let waited_seconds = u32::try_from(now.since(self.started).as_secs()).unwrap_or(u32::MAX);

@@ -250,6 +250,7 @@ impl Waiter {
         if self.needs_set_aside && self.host_count > 1 {
             self.ready_legacy_host_count = 0;
             for host in &hosts {
+                // Record the host as ready. An older daemon has sent no details, and is only counted.
                 let answers_with_details = self.set_aside.record_grant(*host);
                 if !answers_with_details {
                     self.ready_legacy_host_count += 1;

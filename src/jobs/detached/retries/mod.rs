@@ -150,6 +150,8 @@ impl Retries {
             Err(error) => return Err(io::Error::new(ErrorKind::InvalidData, error)),
         };
 
+        // A failed or lost attempt is retried once it has stopped, unless it was cancelled or rerun, or has used up
+        // `--wait`. An attempt that has reached its time limit is not retried.
         match next_step(self.status(&job)?) {
             RetryStep::Wait => Ok(()),
             RetryStep::AskHosts => self.watch(id),
