@@ -5,7 +5,8 @@
 //!
 //! The old format carries three metrics of the last day, and no events. A *column* holds one metric of one host, as a
 //! mean and a maximum for each *cell* (five minutes). A *piece* is one datagram of columns. A *fetch* asks one peer
-//! about one period, which is counted in *steps* of 5 s. See `docs/internals/protocol.md`.
+//! about one period, which is counted in *steps* of 5 s. Messages state times as ages in seconds. See
+//! `docs/internals/protocol.md`.
 
 use super::{FIRST_ID, Fetch, PIECE_BYTES_MAX};
 use crate::history::cell::{Reading, Readings};
@@ -164,6 +165,7 @@ impl History {
         reader.expect_array(7)?;
         let id = reader.id()?;
         let name = reader.name()?;
+        // This history may know the same name under another id.
         let id = self.stored_id(id, &name);
         let departure = match reader.uint::<u8>()? {
             0 => None,

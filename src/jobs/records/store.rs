@@ -2,6 +2,9 @@
 //!
 //! A record is a directory with `job.json`, and later `start.json` and `end.json`. Hosts may share it over NFS, so
 //! nothing is locked. Instead, `start.json` is created only once, which decides a race between starting and cancelling.
+//!
+//! A job's *saved submission* is its command line and environment, kept outside the record for reruns. It expires when
+//! the job succeeds, or a week after any other end.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
@@ -61,6 +64,7 @@ impl JobStore {
     pub fn open(environment: &Environment) -> io::Result<Self> {
         let state = environment.state_folder.as_ref().ok_or_else(|| io::Error::other("no home directory is known"))?;
         let path = state.join("peermon/jobs");
+        // Root uses its own home if `path` is in another user's directory, as under `sudo -E`.
         let home_of_root = privileges::root_home_instead_of(&path);
         Ok(Self::at(home_of_root.map_or(path, |home| home.join(".local/state/peermon/jobs"))))
     }
@@ -232,6 +236,7 @@ impl JobStore {
 
     /// Removes expired records without reading the recent ones. Failures are ignored: the next call tries again.
     pub fn prune(&self) {
+        // A *note* is a line of text about a running job. A *last use* names the latest job with a given log or input.
         self.prune_notes();
         self.prune_last_uses();
 

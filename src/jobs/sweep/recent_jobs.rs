@@ -22,7 +22,8 @@ use crate::scheduler::dispatch::streak::{
 /// A job is forgotten after this many of the longest pauses.
 const PAUSES_REMEMBERED: u32 = 3;
 
-/// Marks a job that started while similar jobs worked on other hosts. Its failure can lengthen the pause.
+/// Marks a job with *evidence* against this host: similar jobs worked on other hosts when it started. Its failure can
+/// lengthen the pause.
 const EVIDENCE_SUFFIX: &str = ".evidence";
 
 pub(crate) struct RecentJobs {
@@ -44,6 +45,9 @@ impl RecentJobs {
     }
 
     /// Fails if this host declines the job. A job that has no other host to try is never declined.
+    ///
+    /// `retry_in` is the time to wait before asking again. `blame` is confirmed if a job with evidence against this
+    /// host started after the first pause and failed too. Otherwise the host is only suspected.
     pub fn admit(&self, job: SweepJob) -> Result<(), JobEnd> {
         let starts = if job.has_other_host { self.starts() } else { Vec::new() };
         let Some((retry_in, blame)) = streak::pause(&starts, wall_clock(), job) else { return Ok(()) };
@@ -53,6 +57,7 @@ impl RecentJobs {
         Err(JobEnd::FailingHost { cause: cause.unwrap_or_default(), retry_in, blame })
     }
 
+    /// Records a start. `job` is `None` outside a sweep, and then gets no file.
     pub fn add(self, program: String, job: Option<SweepJob>) -> io::Result<RecentJob> {
         let start =
             job.map(|job| Start { started_at: wall_clock(), failed_at: None, has_evidence: !job.lacks_evidence });

@@ -3,6 +3,9 @@
 //! A record's *origin* is the host that created it. For a *suspicion*, the claim that a host has crashed, the origin is
 //! the *accuser*. A new host stays *unverified* until it answers a handshake or two *confirming peers* pass on its
 //! records.
+//!
+//! `digest_sync` compares tables with peers. While it remembers a host as *rejected*, it does not request that host,
+//! and the host's reports fail admission.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -28,7 +31,8 @@ pub(super) struct MergeOutcome {
 }
 
 impl Node {
-    /// Merges one datagram's `records`. Each record about another host takes these steps:
+    /// Merges the `records` of a datagram that waited in the socket for `queue_delay`. Each record about another host
+    /// takes these steps:
     ///
     /// 1. It is dropped unless it passes admission (age and limits) and authentication.
     /// 2. Metadata that conflicts with a known host is held while its address is checked.
@@ -43,6 +47,7 @@ impl Node {
     ) -> MergeOutcome {
         let mut outcome = MergeOutcome::default();
         let mut missing_metadata: Vec<NodeId> = Vec::new();
+        // `sender.member` is the host that owns the sender's session, if that is known.
         let sender_id = sender.member.or_else(|| find_session_owner(&records, sender.session));
         // This is the sender's address if the sender is verified, and so may vouch for the hosts that it reports.
         let confirming_peer = self.confirming_peer_address(sender);
@@ -210,6 +215,7 @@ impl Node {
                 if is_report && sender.member != Some(id) {
                     self.record_relayed_report(now, id);
                 }
+                // Forward a refutation, or possibly raise again a suspicion that has fallen too many reports behind.
                 self.reassess_suspicion(now, id);
             }
 
@@ -228,8 +234,8 @@ impl Node {
         outcome
     }
 
-    /// Checks who wrote `record`, and returns whether it may be merged. If the check needs newer metadata, adds the
-    /// host to `missing_metadata`.
+    /// Checks who wrote `record`, and returns whether it may be merged. The check may fill in a report's
+    /// incarnation. If it needs newer metadata, this may add the host to `missing_metadata`.
     fn authenticate_record(
         &mut self,
         now: Timestamp,
