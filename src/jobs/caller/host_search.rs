@@ -103,8 +103,12 @@ pub(crate) struct HostSearch<'a> {
     pub plan: &'a JobPlan,
     pub launcher: Launcher<'a>,
     pub requester: ReservationRequester,
+    /// When a detached job is launched, supplies its record and shares refused logins with other launches. Otherwise it
+    /// does nothing.
     pub observer: &'a dyn LaunchObserver,
+    /// Ranks, reserves and probes hosts. Its `policy` decides what follows each failure of this job.
     attempts: Attempts,
+    /// The hosts that the user's sweep jobs avoid, which they share through files.
     avoided_hosts: AvoidedHosts,
     /// Until when the user's jobs were avoiding this attempt's first host, as read before the login. A later time after
     /// the login shows that the host has declined another job meanwhile.
@@ -171,6 +175,8 @@ impl<'a> HostSearch<'a> {
                 if waits_for_directory && is_account_missing() {
                     return Err(Failure::new(Exit::NoEligibleHost, UNKNOWN_ACCOUNT_MESSAGE, ""));
                 }
+                // Cache the hosts' name lookups. `Auto` sends the whole environment only to trusted hosts, and that
+                // trust can depend on a lookup.
                 if is_detached && self.plan.export == Export::Auto {
                     self.launcher.refresh_names(ranking);
                 }
@@ -197,8 +203,10 @@ impl<'a> HostSearch<'a> {
                 continue;
             }
 
+            // This may wait for the result of another launch's login.
             self.observer.begin_logins(&connections);
             if !self.adopt_refused_logins()? {
+                // `detachment` is also unset for a detached job on several hosts.
                 if self.plan.spec.detachment.is_none() {
                     self.placements.add(connections[0].host.id, Stage::Sent);
                 }
@@ -357,6 +365,7 @@ impl<'a> HostSearch<'a> {
         }
 
         let mode = self.mode();
+        // Skip the failures that the job itself might not meet, such as a peermon that is too old for checks.
         let mut failed_hosts = failed_hosts.into_iter().filter(|failed| checks::applies_to_job(mode, failed.kind));
         failed_hosts.try_for_each(|failed| self.take_step(failed))
     }

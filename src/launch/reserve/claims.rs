@@ -3,6 +3,9 @@
 //! A *claim* asks one host, through the local daemon. The host answers with a *grant*, or queues the claim. Unless a
 //! daemon is too old, the claim carries *details*, such as the job's CPUs and memory. See
 //! `docs/internals/reservations.md`.
+//!
+//! A command asks in *rounds*, each with a new ranking. Its `waiter` builds the claims, interprets the answers and
+//! remembers the round's refusals, but sends nothing.
 
 use std::thread;
 use std::time::Duration;
@@ -144,6 +147,7 @@ impl ReservationRequester {
         };
         let doctor_hint = "run 'peermon doctor' on that host";
 
+        // A *settling* host is sampling its GPUs or has just restarted.
         let (message, hint) = match self.waiter.most_promising_host() {
             Some((BlockReason::Settling, id)) => (format!("{} is not ready to reserve GPUs", name(id)), doctor_hint),
             Some((BlockReason::Silent, id)) => {
@@ -198,7 +202,8 @@ impl ReservationRequester {
         while let [next, rest @ ..] = remaining {
             remaining = rest;
             let Some(grant) = self.request_reservation(client, next.host, console) else {
-                // A probing round only asks which hosts are ready, so it must reach all of them.
+                // A request that queues for several hosts may *probe*: it only asks which hosts would grant it. Such a
+                // round must reach all of them.
                 if self.has_had_partial_grant
                     && !self.waiter.is_probing()
                     && !has_enough_hosts(&[&reserved[..], remaining].concat())
@@ -217,6 +222,8 @@ impl ReservationRequester {
         }
 
         self.has_had_partial_grant |= !reserved.is_empty();
+        // Return this round's grants. A request that queues for several hosts also chooses where resources are
+        // *set aside*: kept idle until it fits.
         for (host, claim) in self.waiter.cancel_partial_grants() {
             self.send_claim(client, host, claim);
         }
@@ -230,7 +237,8 @@ impl ReservationRequester {
         Err(self.refusal_error(table))
     }
 
-    /// Returns the next claim for `host`, and decides whether it and its cancellation carry details.
+    /// Returns the next claim for `host`, and decides whether it and its cancellation carry details. If the
+    /// mask `acceptable_gpus` is empty, the claim only keeps a queue position.
     pub(super) fn build_claim(&mut self, host: &HostView, acceptable_gpus: u32) -> Claim {
         // Details need a current daemon at both ends. `has_local_queue` says that the local one passes them on.
         if self.has_local_queue && !runs_older_version(host) {
@@ -256,6 +264,7 @@ impl ReservationRequester {
             return (error.is_unsupported_request() && !self.has_local_queue).then_some((ClaimAnswer::Open, None));
         }
 
+        // `track` records the claim, so that a signal handler can withdraw it.
         let result = self.open_claims.track(host, claim, || {
             if has_details {
                 let answer = client.claim_for_job(host, claim, self.job.clone(), self.waiter.intent(host));

@@ -49,6 +49,7 @@ impl Pool {
         }
     }
 
+    /// A demand needs `count` of the devices in its mask `fitting`.
     pub fn lacks_devices(&self, demand: &Demand) -> bool {
         (self.devices & demand.fitting).count_ones() < demand.count.into()
     }
