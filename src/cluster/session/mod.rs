@@ -8,6 +8,10 @@
 //! metadata or in a handshake: it sends a *hello* with a challenge, and gets a *welcome* with the answer. A *member* is
 //! a peer whose metadata we hold.
 //!
+//! Hellos and welcomes are encrypted with the cluster key. If both sessions have a key pair, the key for data also
+//! depends on their shared secret. `shared_secret_with` (in `pairs`) computes it on first use, and fails if the peer's
+//! public key is unknown or a rate limit is reached.
+//!
 //! # Invariants
 //!
 //! - A datagram is accepted at most once, and only by the host and session that it was encrypted for. Hellos are the
@@ -394,6 +398,7 @@ impl Session {
             return Err(RejectReason::HelloRateLimit);
         }
 
+        // `store_peer_key` checks the public key against the session, and returns the bytes before that key.
         let challenge = self.store_peer_key(header.session, &plaintext)?;
         let secret = self.shared_secret_with(now, header.session)?;
         let answer = challenge_response(secret, challenge);

@@ -62,6 +62,8 @@ pub(crate) struct StalledJobs {
 impl StalledJobs {
     /// Why the waiting job `id` is stalled, if it is. `is_listed` says that a daemon lists the job. A runner with
     /// another boot id is then not dead, but runs on a cloned machine with the same host name.
+    ///
+    /// If the job was submitted here and its queue file has been deleted, this also records it as failed.
     pub fn reason(&self, id: JobId, is_listed: bool) -> Option<String> {
         if self.listing.stalled.contains(&id) {
             return Some(self.queue.stall_reason(id));
@@ -132,6 +134,7 @@ pub(crate) fn resume_local_jobs(store: &JobStore, console: &Console) {
         listing.stalled.clear();
     }
     restart_jobs(store, &queue, &listing, console);
+    // Jobs with `--retries` need a runner even if no job waits.
     retries::resume(store, &queue, console);
 }
 
@@ -164,6 +167,7 @@ pub(crate) fn forget_refused_logins(environment: &Environment, console: &Console
     }
 }
 
+/// Makes the runner replace its launch processes, which remember the hosts that refused them.
 fn relaunch(queue: &Queue) {
     if let Some(runner) = queue.runner() {
         runner.signal(RELAUNCH_SIGNAL);
@@ -257,6 +261,7 @@ fn requeue_stalled_jobs(store: &JobStore, queue: &Queue, listing: &QueueListing)
         Cancellation::apply_announced(store);
     }
 
+    // This test also removes jobs that have started or ended from the queue.
     let can_start = |id: &&JobId| queue.retain_if_waiting(store, **id).unwrap_or(false);
     let stalled: Vec<JobId> = listing.stalled.iter().filter(can_start).copied().collect();
     let orphaned_count = if queue.has_runner() { 0 } else { listing.waiting.iter().filter(can_start).count() };

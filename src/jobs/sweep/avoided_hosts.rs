@@ -66,14 +66,15 @@ impl AvoidedHosts {
         entries.map(|(_, entry)| entry.state).max_by_key(|state| state.until)
     }
 
-    /// Notes that the user has cancelled jobs that waited for these hosts.
+    /// Notes that the user has cancelled jobs that waited for these hosts. Later jobs tell each host, which may then
+    /// stop declining early.
     pub fn record_cancellation(&self, names: &BTreeSet<String>) {
         for (host, entry) in self.entries().filter(|(_, entry)| names.contains(entry.host.as_str())) {
             self.write(host, &AvoidedHost { state: entry.state.after_cancellation(wall_clock()), ..entry });
         }
     }
 
-    /// Ends the warning about a host that has started a detached job.
+    /// Ends the warning about a host that has started a detached job, by setting `is_used` or removing the entry.
     ///
     /// `until_at_login` is the entry's `until` from before the job was sent.
     pub fn mark_used(&self, host: NodeId, until_at_login: Option<u64>) {
@@ -94,12 +95,13 @@ impl AvoidedHosts {
         let _ = self.file(host).map(fs::remove_file);
     }
 
-    /// The hosts whose entry is *recent*: its `until` is less than 30 minutes ago, or still to come.
+    /// The hosts whose entry is *recent*: its `until` is less than 30 minutes ago, or still to come. A job with
+    /// an unknown result on such a host is not assumed to have succeeded.
     pub fn declining_hosts(&self) -> BTreeSet<NodeId> {
         self.entries().filter(|(_, entry)| entry.state.is_recent(wall_clock())).map(|(host, _)| host).collect()
     }
 
-    /// The hosts to skip now, each with the remaining time and the cause.
+    /// The hosts to skip now, each with the time left to `until` (as `NextStep::Avoid`) and the cause.
     pub fn current(&self) -> Vec<(NodeId, NextStep, String)> {
         self.entries().filter_map(|(host, entry)| Some((host, entry.state.step(wall_clock())?, entry.cause))).collect()
     }

@@ -59,6 +59,7 @@ impl ReservationLedger {
     fn answer(&mut self, now: Timestamp, claim: Claim, request: &Request) -> (ClaimAnswer, AnswerDetails) {
         self.advance(now);
 
+        // `claim.request` and `grant.request` are request numbers, like `request.number`.
         let matches_request = |grant: &&Grant| grant.requester == request.requester && grant.request == claim.request;
         // A count of zero is a cancellation, which an empty grant acknowledges. A repeated claim gets its grant again,
         // and a delayed claim of a finished request is refused.
@@ -194,6 +195,8 @@ impl ReservationLedger {
     }
 
     fn grant(&mut self, now: Timestamp, request: &Request, index: Option<usize>, allocation: Pool) -> u32 {
+        // The entry leaves the plan but keeps its position. `was_granted` lets the job skip the queue if it arrives
+        // after the grant has expired.
         if let Some(index) = index {
             let entry = &mut self.queue.entries[index];
             entry.is_active = false;
