@@ -57,7 +57,7 @@ pub(crate) struct JobSpec {
     pub command: Vec<OsString>,
     pub directory: OsString,
     pub variables: Vec<(OsString, OsString)>,
-    /// The reservation of a job with GPUs.
+    /// The reservation of a job with GPUs, which the supervisor takes over.
     pub ticket: Option<ReservationTicket>,
     /// The job ends after this long without contact.
     pub lost_after: Duration,
@@ -159,7 +159,9 @@ pub(crate) enum JobRole {
         address: IpAddr,
         is_first: bool,
     },
-    /// Runs until it is withdrawn. `retire` is a shell command.
+    /// A job of `peermon workers`, which runs until it is *withdrawn* for a `WorkerStopReason`. The supervisor polls
+    /// `daemon` for a drain or console user. On withdrawal, it runs the shell command `retire` before it
+    /// signals the worker.
     Worker {
         daemon: DaemonLocator,
         retire: Option<OsString>,
@@ -208,7 +210,7 @@ pub(super) enum ControlMessage {
     EndOfInput,
     /// End the job, starting with this signal.
     Stop(i32),
-    /// Start the command. Ranks will meet at this port.
+    /// Start the command. Ranks will meet at this port; other jobs ignore it.
     Start(u16),
     /// Withdraw the worker, because it is no longer needed.
     Retire,
@@ -234,6 +236,7 @@ pub(super) enum SupervisorMessage {
     Started,
     /// The last report about a detached job.
     Detached,
+    /// The worker's withdrawal has begun.
     Leaving(WorkerStopReason),
     /// What a rank has used. It precedes [`SupervisorMessage::Ended`]. Since version 3.
     Usage(JobReport),

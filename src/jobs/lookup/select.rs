@@ -3,6 +3,9 @@
 //!
 //! A word is tried as an id, a name, a pattern and the start of an id, in that order. The jobs of one name form
 //! *batches*: a new one starts when the user reuses the name after seeing the previous results.
+//!
+//! Jobs come from two sources: the daemons *list* those that wait or run, and detached jobs have stored *records*. A
+//! job is *recent* until a week after its end.
 
 use std::collections::BTreeSet;
 use std::path::Path;

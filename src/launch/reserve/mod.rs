@@ -110,6 +110,7 @@ pub(crate) struct HostSelectionRound<'a> {
 /// hosts, `suitability` applies their limits, and `feasibility` rejects an impossible request.
 #[derive(Debug)]
 pub(crate) struct ReservationRequester {
+    /// Interprets the hosts' answers, and decides when the next round starts and when the time is up.
     waiter: Waiter,
     job: JobRequest,
     /// Identifies the request in its claims.
@@ -125,6 +126,7 @@ pub(crate) struct ReservationRequester {
     started_unix_micros: u64,
     /// Whether the daemon of this round has a queue and passes on the details of claims.
     has_local_queue: bool,
+    /// Whether the request has been sent to that queue, and must leave it.
     is_registered: bool,
     /// Why the last round failed.
     wait_reason: Option<WaitReason>,
@@ -134,14 +136,18 @@ pub(crate) struct ReservationRequester {
     /// The hosts whose last claim also described the job, which older daemons do not understand.
     hosts_sent_claim_details: BTreeSet<NodeId>,
     open_claims: OpenClaims,
+    /// Set once enough hosts are new enough for the job's options. Older hosts are then excluded.
     should_skip_older_hosts: bool,
     has_reported_older_hosts: bool,
+    /// Whether the request has waited, or follows an earlier one. A failed fetch is then retried until the time is up.
     has_waited: bool,
+    /// Only the first round prints the candidates and `--explain`.
     is_first_round: bool,
     /// Whether a round has failed for lack of an eligible host.
     has_seen_host_shortage: bool,
-    /// Whether a round has brought some hosts, but too few.
+    /// Whether a round has brought some hosts, but too few. Later rounds then ask the hosts in id order.
     has_had_partial_grant: bool,
+    /// Whether the check for an impossible request is over, even if it ended in a warning.
     is_feasibility_known: bool,
     /// Why this round's connection is unusable. After a timeout its next reply could belong to an earlier claim.
     connection_error: Option<ClientError>,
@@ -498,6 +504,7 @@ impl ReservationRequester {
     /// Sleeps until the next round or a wake-up, or returns `failure` if the time is up.
     fn wait_for_next_round(&mut self, query: &HostQuery, failure: Failure, console: &Console) -> Result<(), Failure> {
         let now = clock::now();
+        // A *settling* host is sampling its GPUs or has just restarted.
         let is_wait_likely_brief =
             matches!(self.waiter.most_promising_host(), Some((BlockReason::Settling | BlockReason::Silent, _)))
                 && now.since(self.started) < PROGRESS_INTERVAL;

@@ -6,6 +6,8 @@
 //!
 //! Only a *neighbour* of the suspect is believed by all hosts, which limits false accusations. The neighbours are the
 //! next six unsuspected hosts on the ring. If the suspect does not sign its records, every host counts as one.
+//!
+//! A peer that is alive but ignores our pings is *unreachable*, and is excluded from our failure detection.
 
 use super::Node;
 use crate::cluster::gossip::context::Effect;
@@ -165,16 +167,19 @@ impl Node {
         });
     }
 
+    /// Marks `id` as unreachable if its answer to our pings was already overdue at `alive_at`.
     pub(super) fn record_host_alive(&mut self, now: Timestamp, id: NodeId, alive_at: Timestamp) {
         self.with_components(now, |components, cx, out| {
             components.reachability.record_peer_alive(cx, id, alive_at, out)
         });
     }
 
+    /// Handles a report of `id` that came through another peer. In a small cluster, this may start pings to `id`.
     pub(super) fn record_relayed_report(&mut self, now: Timestamp, id: NodeId) {
         self.with_components(now, |components, cx, out| components.reachability.handle_relayed_report(cx, id, out));
     }
 
+    /// Records that `id` has answered, and so is reachable.
     pub(super) fn record_reply(&mut self, id: NodeId) {
         if self.components.reachability.record_reply(id) {
             self.live_set.invalidate();
