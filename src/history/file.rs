@@ -27,9 +27,10 @@ pub struct OomKillCount {
 pub(super) struct Record {
     /// The Unix time of the latest step. The boot clock cannot date a file.
     pub wall_seconds: u64,
-    /// That time by the wall clock as it was before it last jumped.
+    /// That time by the wall clock before it last jumped. The next daemon tries it if `wall_seconds` is implausible.
     pub wall_seconds_before_jump: Option<u64>,
-    /// Whether the daemon had shut down. Absent, like the checksum, from the files of older versions.
+    /// Whether the daemon had shut down. `false` in the last record is taken for a crash. Absent, like the checksum,
+    /// from the files of older versions.
     pub is_final: Option<bool>,
     pub oom_kills: Option<OomKillCount>,
     /// Distinguishes a renamed host from another host that shares the home directory.
@@ -119,8 +120,10 @@ impl HistoryFile {
         self.journal.last().unwrap_or(&self.snapshot)
     }
 
-    /// Restores the history, which ended `age` before `now`. If the file `is_latest`, no daemon has run here since, so
-    /// this host is recorded as down for that time.
+    /// Restores the history, which ended `age` before `now`. `empty` supplies this daemon's settings.
+    ///
+    /// If the file `is_latest`, no daemon has run here since. If it also says how its daemon stopped, the gap is noted
+    /// in `absence`, and later recorded as this host's downtime.
     pub(super) fn restore(
         &self,
         empty: History,
@@ -146,8 +149,9 @@ impl HistoryFile {
 impl History {
     /// The journal entry for `steps`. `step_offset` is added to each step, for a history that numbers them differently.
     ///
-    /// An entry has the first step, the number of steps, the periods in which all hosts were observed, and each host's
-    /// history. Unless it `is_complete`, it lists no such periods, and has only this host and those with events.
+    /// An entry has the first step, the number of steps, the periods in which all hosts were observed (*coverage*), and
+    /// each host's history (an *excerpt*). Unless it `is_complete`, it has no coverage, and only this host and those
+    /// with events.
     pub(super) fn encode_journal_entry(&self, steps: Steps, step_offset: i64, is_complete: bool) -> Vec<u8> {
         let to = Recipient { step_offset, gets_user_counts: true };
         let mut out = Writer::default();
@@ -171,6 +175,7 @@ impl History {
         self.advance_to_step(steps.end.saturating_sub(1));
         self.sampled_end = steps.end;
 
+        // `None` marks the data as this daemon's own, rather than a peer's.
         self.merge_coverage(&mut reader, &steps, None)?;
         while !reader.is_empty() {
             self.merge_excerpt(read_excerpt(&mut reader)?, &steps, None);

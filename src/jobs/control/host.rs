@@ -111,6 +111,7 @@ impl LocalJobs<'_> {
         };
 
         // An owner records the end before it exits, so the record is read second.
+        // `is_running` is `None` for an owner on another host or in another container.
         let is_running = owner.is_running();
         let store = self.store_containing_job(*id);
         match store.progress(*id) {
@@ -128,7 +129,7 @@ impl LocalJobs<'_> {
                 Outcome::Failed(format!("the login reached {} instead of {}", local_hostname(), owner.host))
             }
             _ => {
-                // The owner has died without recording an end.
+                // No end is recorded, and the owner has died or is hidden in another container with this host name.
                 let end = EndRecord::now(JobState::Lost, None, Some(lost_job_reason(owner)));
                 let end = store.apply_cancel_request(*id, end);
                 // If this fails, the next check reaches the same conclusion.
@@ -179,7 +180,7 @@ impl LocalJobs<'_> {
         let mut stop_outcomes =
             stop::stop_jobs_listed_by_daemon(self.daemon.as_ref(), &jobs_without_owner, JobOwners::ThisUser, deadline);
         for job in jobs_with_owner {
-            // On a full disk, the owner outlives the job.
+            // Wait for the job's end rather than the owner's exit. On a full disk, the owner stays to record that end.
             stop::wait_while(|| self.check(&job) == Outcome::Running, deadline);
             stop_outcomes.insert(job.id, self.check(&job));
         }

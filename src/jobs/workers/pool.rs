@@ -3,6 +3,8 @@
 //! A failed worker delays the next one on its host. If the command itself seems to be at fault, all starts may pause.
 //! The pool gives up after five such failures in a row. A hundred workers that fail together should count only once, so
 //! failures are counted per *wave*: the workers started between two pauses.
+//!
+//! A worker is *withdrawn* if it is told to stop: by the pool, or by its host for a console user, drain or time limit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -63,7 +65,9 @@ pub(super) struct Pool<'a> {
     waves: Waves,
     /// The hosts on which the command has started at some time.
     used_hosts: BTreeSet<NodeId>,
+    /// The hosts whose login has failed. Once the command has started somewhere, they are retried occasionally.
     login_refusals: LoginRefusals,
+    /// Counts each host's failures, and excludes the host for a while.
     start_policy: StartPolicy,
     monitor: HostMonitor,
     /// Set once the pool is shutting down.
@@ -241,8 +245,9 @@ impl<'a> Pool<'a> {
             (JobOutcome::Disconnected, _) if worker.joined_at.is_some() => {
                 self.handle_lost_worker(&worker, LossReason::Disconnected)
             }
-            // A worker that was declined or withdrawn has not failed.
+            // A withdrawn worker has not failed. `Declined` means that its host withdrew it before the start.
             (JobOutcome::Ended(JobEnd::Declined(reason)), None) | (_, Some(reason)) => {
+                // This step only excludes the host for that time.
                 if matches!(reason, WorkerStopReason::Console | WorkerStopReason::Drained) {
                     self.start_policy.take_step(now, host, NextStep::CheckOtherHosts(HOST_DELAY_AFTER_WITHDRAWAL));
                 }
@@ -255,14 +260,14 @@ impl<'a> Pool<'a> {
     /// Handles a worker that could not start, or that ended without being withdrawn.
     fn handle_failed_worker(&mut self, worker: &Worker, outcome: JobOutcome, stderr_lines: &[String], now: Timestamp) {
         let host = worker.host.id;
-        // The command is at fault if it ran and ended. It is also at fault if a host that ran it before now rejects it,
-        // because its files have probably been removed. Anything else is the host's fault.
+        // The command is at fault if it ran and ended. It is also at fault if a host that ran it before cannot use its
+        // program or directory (`Rejected`), which has probably been removed. Anything else is the host's fault.
         let failure = StartFailure::of(&outcome);
         let is_host_fault = match failure {
             Some(StartFailure::Rejected) => !self.used_hosts.contains(&host),
             _ => !matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_))),
         };
-        // `true` means that a later attempt is allowed.
+        // Count and classify the failure; the step's own pause is not applied. `true` allows a later attempt.
         let step = failure.map(|failure| self.start_policy.next_step(host, failure, true));
 
         let status = JobStatus::from_outcome(outcome, &worker.host.name, &self.config.plan.spec);
@@ -282,7 +287,8 @@ impl<'a> Pool<'a> {
                     self.login_refusals.record_refusal(now, host, failure);
                 }
             }
-            // A host's fault counts towards giving up only until the command has started somewhere.
+            // `CheckOtherHosts` means that the host or the command may be at fault. A host's fault counts towards
+            // giving up only until the command has started somewhere.
             Some(NextStep::CheckOtherHosts(_)) | None if !is_host_fault || self.used_hosts.is_empty() => {
                 self.record_command_failure_or_stop(worker.wave, status, stderr_lines)
             }

@@ -48,7 +48,7 @@ pub(crate) struct RecordVerifier {
 
 #[derive(Clone, Copy, Debug)]
 struct HashChainState {
-    /// Identifies the chain.
+    /// The first link, which identifies the chain.
     anchor: HashLink,
     revealed_hash: DisclosedChainHash,
     /// Address of the peer that delivered the latest link.
@@ -74,7 +74,8 @@ impl RecordSource<'_> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Authenticity {
-    /// Authentic. `forger` is set if it shows that the previous report was altered.
+    /// Accepted, in some cases without a check. `forger` delivered the previous report, if this one shows that
+    /// it was altered.
     Genuine { forger: Option<IpAddr> },
     /// The owner's own copy, which replaces one that `forger` altered.
     ReplacesForgery { forger: IpAddr },
@@ -148,6 +149,7 @@ impl RecordVerifier {
         report: &mut Report,
     ) -> Authenticity {
         let host = cx.roster.get(report.id);
+        // A report that claims an impossible age could make a live host look dead.
         let has_inflated_age = |report: &Report| {
             host.is_some_and(|host| {
                 host.is_report_implausibly_old(created_at, report, cx.live_set.expiry_thresholds(host))
@@ -177,6 +179,7 @@ impl RecordVerifier {
         if !self.try_consume_hash_budget(cx.now, source, hash_distance) {
             return Authenticity::Dropped;
         }
+        // `next_link` directly follows `older`: link 8 in the example.
         let Some(next_link) = older.verify(metadata.session, newer.sequence.into(), &newer.link) else {
             return Authenticity::MetadataMismatch;
         };
