@@ -6,7 +6,7 @@
 //!
 //! Time is counted in *steps* of 5 s. A host's `presence` lists the *runs* of time in which it was up, down or not
 //! observed. A run's `source` is the peer that supplied it, or `None` for this daemon. A *departure* is an event that
-//! says that a host went down.
+//! says that a host went down. It is new (`lacks_departure`) if none is stored within five minutes of it.
 
 use super::cell::{Cell, Reading, Readings};
 use super::event::{Event, EventKind};
@@ -249,7 +249,7 @@ impl History {
             }
             let Some(log) = self.logs.get_mut(&id) else { break };
             log.presence.set(steps.clone(), status, source);
-            // The host has yet to be asked about an outage that another observer reports.
+            // Unless the host itself reported this outage, mark it as time that the host has not been asked about.
             if status == Status::Down && source != Some(id) {
                 log.asked_about_itself = log.asked_about_itself.min(steps.start);
             }

@@ -1,11 +1,13 @@
 //! Records the daemon's host table in the history: each host's readings, its events, and whether it was up. The daemon
-//! calls this module once per *step* of 5 s.
+//! calls this module once per *step* of 5 s. A host's `ring` holds its recent samples and state. Its `log` holds its
+//! events, and when it was up or down.
 //!
 //! The main rule is that silence counts as a failure only if this daemon could have heard the host. It could not in two
 //! cases:
 //!
 //! - This daemon was *absent*: stopped or suspended.
 //! - This host has lost its network, so all peers look dead. `self.contact` detects that if there are several peers.
+//!   It then confirms no failure until shortly after a peer is heard again.
 //!
 //! A host is *tracked* once it has been heard or found dead. It stops being tracked after an absence, or if it looks
 //! down while this host has no network. This module logs the failures of tracked hosts, and `missing.rs` decides about
@@ -114,7 +116,7 @@ impl History {
         }
     }
 
-    /// Records that this host, `id`, was down until `end`.
+    /// If an absence is still unrecorded, records that this host, `id`, was down from its start until `end`.
     pub(super) fn record_own_absence(&mut self, id: NodeId, end: u64) {
         let Some(log) = self.logs.get_mut(&id) else { return };
         let Some((start, stop)) = self.absence.take() else { return };
@@ -151,7 +153,8 @@ impl History {
         }
 
         // A shutdown is always recorded. Silence is a failure only if the host is tracked and `contact` does not doubt
-        // this host's own network. That test is stricter for a host that has only just fallen silent.
+        // this host's own network. If there are several peers and the host has only just fallen silent, one of them
+        // must also have been heard in the last second.
         let has_failed = ring.is_tracked
             && ring.state != RecordedHostState::Left
             && self.contact.confirms_failure(self.step, was_silent);
@@ -257,6 +260,7 @@ impl History {
             self.coverage.set(step..step + 1, Status::Up, None);
         }
 
+        // Log the untracked hosts that should have returned by now as dead.
         self.record_overdue_hosts();
 
         let mut vanished = Vec::new();

@@ -90,8 +90,12 @@ impl Placements {
         ignore_error("remember the job's host", append());
     }
 
-    /// Whether similar jobs work on hosts other than `host`. Jobs that were sent a minute or more before the submission
-    /// that `since` selects do not count.
+    /// Whether similar jobs work on hosts other than `host`: one has been running for a minute, or has recently ended
+    /// after working.
+    ///
+    /// Jobs sent a minute or more before this job's submission do not count, because the program may have changed.
+    /// `Since::FailingJobs` extends that limit back to the submission of `host`'s last three jobs of the past 30
+    /// minutes, and ignores jobs submitted after this one.
     pub fn do_better_elsewhere(&self, host: NodeId, since: Since, query: &HostQuery) -> bool {
         let environment = &query.settings.environment;
         let lines = self.latest_lines();

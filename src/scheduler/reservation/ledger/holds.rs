@@ -6,6 +6,8 @@
 //! - The ledger knows the grant, so the holder takes it over or renews it.
 //! - The job has not started, and its grant has expired or was lost. It needs free resources.
 //! - The job is running but unknown, usually because the daemon has restarted.
+//!
+//! `advance` expires grants and silent waiting requests. `replan` decides what each waiting request could get.
 
 use std::time::Duration;
 
@@ -167,6 +169,8 @@ impl ReservationLedger {
             if may_skip_queue { plan.free } else { plan.remaining }
         };
         let pool = available_pool_for(self.measured.idle_gpu_mask);
+        // `has_fresh_data_for` needs the samples for this demand. It also fails in the daemon's first 5 s, while
+        // running jobs restore their reservations.
         if pool.shortage_reason(demand).is_none() && self.has_fresh_data_for(now, demand) {
             return Ok(pool.partial_allocation_for(demand));
         }
@@ -204,6 +208,9 @@ impl ReservationLedger {
 
         // Refuse the job if one of its GPUs has a holder. After the restore period, also refuse it if one may be idle
         // and is wanted: a waiting request could use it, or it is granted to a job that has not arrived.
+        //
+        // A GPU may be idle if the last sample says so, if the driver may still be releasing it, or if there is no
+        // recent sample.
         let mut held = 0;
         let mut wanted = self.queue.active_requests().fold(0, |all, other| all | other.demand.fitting);
         for grant in &self.grants {
@@ -235,6 +242,7 @@ impl ReservationLedger {
         }
 
         self.measured.record_restored_cpus(demand.cpus);
+        // `free_memory_mib` is kept back from the measured free memory, because the job may not have allocated it yet.
         let is_still_allocating_memory = Duration::from_secs(hold.age_seconds.into()) < MEMORY_RAMP_UP_TIME;
         let free_memory_mib = if is_still_allocating_memory { demand.memory_mib } else { 0 };
         Ok(Pool { devices, cpus: demand.cpus, memory_mib: demand.memory_mib, free_memory_mib })
