@@ -160,8 +160,8 @@ pub(crate) enum JobRole {
         is_first: bool,
     },
     /// A job of `peermon workers`, which runs until it is *withdrawn* for a `WorkerStopReason`. The supervisor polls
-    /// `daemon` for a drain or console user. On withdrawal, it runs the shell command `retire` before it
-    /// signals the worker.
+    /// `daemon` for a drain or console user. It runs the shell command `retire` before it signals a running worker,
+    /// unless the reason is `Shutdown`.
     Worker {
         daemon: DaemonLocator,
         retire: Option<OsString>,
@@ -210,7 +210,7 @@ pub(super) enum ControlMessage {
     EndOfInput,
     /// End the job, starting with this signal.
     Stop(i32),
-    /// Start the command. Ranks will meet at this port; other jobs ignore it.
+    /// Start the command. Ranks will meet at this port; other jobs ignore the port.
     Start(u16),
     /// Withdraw the worker, because it is no longer needed.
     Retire,

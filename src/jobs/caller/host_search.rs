@@ -365,7 +365,7 @@ impl<'a> HostSearch<'a> {
         }
 
         let mode = self.mode();
-        // Skip the failures that the job itself might not meet, such as a peermon that is too old for checks.
+        // Unless the job is queued, skip the failures that it might not meet, such as a peermon too old for checks.
         let mut failed_hosts = failed_hosts.into_iter().filter(|failed| checks::applies_to_job(mode, failed.kind));
         failed_hosts.try_for_each(|failed| self.take_step(failed))
     }

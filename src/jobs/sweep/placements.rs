@@ -94,8 +94,8 @@ impl Placements {
     /// after working.
     ///
     /// Jobs sent a minute or more before this job's submission do not count, because the program may have changed.
-    /// `Since::FailingJobs` extends that limit back to the submission of `host`'s last three jobs of the past 30
-    /// minutes, and ignores jobs submitted after this one.
+    /// `Since::FailingJobs` instead uses the earliest submission among this job and `host`'s last three similar jobs of
+    /// the past 30 minutes. It also ignores jobs submitted after this one.
     pub fn do_better_elsewhere(&self, host: NodeId, since: Since, query: &HostQuery) -> bool {
         let environment = &query.settings.environment;
         let lines = self.latest_lines();

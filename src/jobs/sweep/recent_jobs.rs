@@ -57,7 +57,7 @@ impl RecentJobs {
         Err(JobEnd::FailingHost { cause: cause.unwrap_or_default(), retry_in, blame })
     }
 
-    /// Records a start. `job` is `None` outside a sweep, and then gets no file.
+    /// Records a start. Outside a sweep, `job` is `None` and no file is created.
     pub fn add(self, program: String, job: Option<SweepJob>) -> io::Result<RecentJob> {
         let start =
             job.map(|job| Start { started_at: wall_clock(), failed_at: None, has_evidence: !job.lacks_evidence });

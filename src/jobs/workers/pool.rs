@@ -247,7 +247,7 @@ impl<'a> Pool<'a> {
             }
             // A withdrawn worker has not failed. `Declined` means that its host withdrew it before the start.
             (JobOutcome::Ended(JobEnd::Declined(reason)), None) | (_, Some(reason)) => {
-                // This step only excludes the host for that time.
+                // `CheckOtherHosts` only excludes the host for the delay. The pool runs no checks.
                 if matches!(reason, WorkerStopReason::Console | WorkerStopReason::Drained) {
                     self.start_policy.take_step(now, host, NextStep::CheckOtherHosts(HOST_DELAY_AFTER_WITHDRAWAL));
                 }

@@ -1,7 +1,7 @@
 //! Finds the host for the next worker of `peermon workers`. The search has its own thread, because it can block.
 //!
 //! `Attempts::connect` searches in rounds, without a time limit. Each round ranks the hosts, applies `filter_ranking`,
-//! and tries to reserve and reach one of the remaining hosts.
+//! and tries to reach one of the remaining hosts, with a reservation if the worker needs one.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
