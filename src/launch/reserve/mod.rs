@@ -139,7 +139,8 @@ pub(crate) struct ReservationRequester {
     /// Set once enough hosts are new enough for the job's options. Older hosts are then excluded.
     should_skip_older_hosts: bool,
     has_reported_older_hosts: bool,
-    /// Whether the request has waited, or follows an earlier one. A failed fetch is then retried until the time is up.
+    /// Whether this request has waited, or continues or follows an earlier request. A failed fetch of the host table is
+    /// then retried until the time is up.
     has_waited: bool,
     /// Only the first round prints the candidates and `--explain`.
     is_first_round: bool,
