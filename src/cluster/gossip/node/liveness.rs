@@ -167,7 +167,7 @@ impl Node {
         });
     }
 
-    /// Marks `id` as unreachable if its answer to our pings was already overdue at `alive_at`.
+    /// Marks `id` as unreachable if it was already ignoring our pings at `alive_at`.
     pub(super) fn record_host_alive(&mut self, now: Timestamp, id: NodeId, alive_at: Timestamp) {
         self.with_components(now, |components, cx, out| {
             components.reachability.record_peer_alive(cx, id, alive_at, out)
