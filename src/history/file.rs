@@ -150,8 +150,8 @@ impl History {
     /// The journal entry for `steps`. `step_offset` is added to each step, for a history that numbers them differently.
     ///
     /// An entry has the first step, the number of steps, the periods in which all hosts were observed (*coverage*), and
-    /// each host's history (an *excerpt*). Unless it `is_complete`, it has no coverage, and only this host and those
-    /// with events.
+    /// each host's history (an *excerpt*). Unless it `is_complete`, it omits the coverage, and includes only this host
+    /// and those with events.
     pub(super) fn encode_journal_entry(&self, steps: Steps, step_offset: i64, is_complete: bool) -> Vec<u8> {
         let to = Recipient { step_offset, gets_user_counts: true };
         let mut out = Writer::default();

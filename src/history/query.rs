@@ -4,9 +4,9 @@
 //! Time is counted in *steps* of 5 s. A host's *ring* holds its metrics of the last day, and the *archive* holds older
 //! ones. Its *log* holds its events, and its *presence*: when it was up or down.
 //!
-//! `self.step` is the present. `self.hosts` holds the rings, which expire when their host has not been up for a day.
-//! Rings and logs are stored by id, which changes with a host's address. A *timeline* joins all ids of one name, the
-//! latest first.
+//! `self.step` is the present. `self.hosts` holds the rings, which expire at most a day after their host was last up.
+//! Rings and logs are stored by id, which is derived from a host's address. They normally move to the new id when the
+//! address changes, but a name can still have several ids. A *timeline* joins their data, the latest first.
 
 use std::cmp::Reverse;
 

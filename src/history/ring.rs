@@ -51,7 +51,7 @@ pub(super) struct HostRingBuffers {
     /// Whether the daemon's table last showed it as suspect or dead. That can differ from `state`, because the history
     /// does not count a host as failed while this daemon could not have heard it.
     pub is_down_in_table: bool,
-    /// Where the machine stands, from a label such as `seat=B12-01`.
+    /// The machine's location, from a label such as `seat=B12-01`.
     pub seat: Option<String>,
     /// Whether it has been seen alive or found dead since this daemon was last stopped, suspended or isolated.
     pub is_tracked: bool,

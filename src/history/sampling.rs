@@ -153,7 +153,7 @@ impl History {
         }
 
         // A shutdown is always recorded. Silence is a failure only if the host is tracked and `contact` does not doubt
-        // this host's own network. If there are several peers and the host has only just fallen silent, one of them
+        // this host's own network. If the host has only just fallen silent and there are several peers, some peer
         // must also have been heard in the last second.
         let has_failed = ring.is_tracked
             && ring.state != RecordedHostState::Left
@@ -260,7 +260,7 @@ impl History {
             self.coverage.set(step..step + 1, Status::Up, None);
         }
 
-        // Log the untracked hosts that should have returned by now as dead.
+        // An untracked host is logged as dead if it should have returned by now.
         self.record_overdue_hosts();
 
         let mut vanished = Vec::new();
