@@ -53,7 +53,8 @@ impl ReservationEndpoint {
 
     /// Handles a local client's claim on `host`. `None` means that no answer has arrived yet.
     ///
-    /// `pid` is the client's process. If that dies, `tick` cancels its claims, except those of older clients.
+    /// `pid` is the client's process. If it dies, `tick` cancels its claims, unless the client is of an older version.
+    /// A grant that the client has collected is first left for its minimum lifetime.
     pub fn claim(
         &mut self,
         now: Timestamp,

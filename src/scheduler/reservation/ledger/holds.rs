@@ -169,8 +169,8 @@ impl ReservationLedger {
             if may_skip_queue { plan.free } else { plan.remaining }
         };
         let pool = available_pool_for(self.measured.idle_gpu_mask);
-        // `has_fresh_data_for` needs the samples for this demand. It also fails in the daemon's first 5 s, while
-        // running jobs restore their reservations.
+        // `has_fresh_data_for` is false if a sample that this demand needs is missing. It is also false in the daemon's
+        // first 5 s, while running jobs restore their reservations.
         if pool.shortage_reason(demand).is_none() && self.has_fresh_data_for(now, demand) {
             return Ok(pool.partial_allocation_for(demand));
         }
