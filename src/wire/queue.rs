@@ -1,8 +1,8 @@
 //! Encodes the client requests with which a command queues a job, reserves resources for it and keeps that reservation,
 //! and their replies. `QueueRequest` and `QueueReply` explain each message.
 //!
-//! The number given to `frame` and `fields.read` counts CBOR items. A claim takes four; an intent, a claim's answer and
-//! its details take two each. A job is one nested array, in which its resources take three.
+//! The number given to `frame` and `fields.read` counts CBOR items. A claim takes four. An intent, an answer to a claim
+//! and that answer's details take two each. A job is one nested array, in which its resources take three items.
 
 #[cfg(test)]
 mod tests;
