@@ -266,7 +266,7 @@ impl<'a> HostSearch<'a> {
         *sweep = offer.describe(clock::now(), &mut self.attempts.policy, has_evidence);
     }
 
-    /// Who is searching: a waiting user (`Foreground`), the check of `run --detach` (`Submission`), or the queue.
+    /// Whether this search serves a foreground job, the check when a detached job is submitted, or a queued job.
     fn mode(&self) -> StartMode {
         self.attempts.policy.mode()
     }
