@@ -104,6 +104,12 @@ set_etc_hosts() {
     mount --bind "$LAB_DIR/hosts" /etc/hosts
 }
 
+# Makes /etc writable, and keeps the changes private. Call it first, because it hides earlier mounts below /etc.
+overlay_etc() {
+    mkdir /tmp/etc /tmp/etc.work
+    mount -t overlay -o lowerdir=/etc,upperdir=/tmp/etc,workdir=/tmp/etc.work overlay /etc
+}
+
 # link_commands NAME...: puts the executable in the PATH under these names.
 link_commands() {
     local name

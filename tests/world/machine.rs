@@ -1,5 +1,5 @@
-//! An isolated machine for a test: a process with its own network, PID, mount and UTS namespaces. It cannot affect the
-//! real machine, and everything started in it ends with it. Its files are visible under `/proc/PID/root`.
+//! An isolated machine for a test: a process with its own network, PID, mount and UTS namespaces. The real machine's
+//! files are read-only in it, and everything started in it ends with it. Its files are visible under `/proc/PID/root`.
 //!
 //! It has the project in [`SOURCE`] and the executable under test in `/mnt/peermon`. Directory names contain spaces.
 
@@ -52,6 +52,12 @@ ip address add 10.9.8.7/24 dev lan0
 # Opened first, because the source tree may be below /mnt.
 cd "$2"
 exec 3<"$3"
+# With `bind`, a remount affects only this namespace. A mount point that cannot be reached needs no protection.
+mounts=$(findmnt --list --noheadings --uniq --types noautofs --output VFS-OPTIONS,TARGET)
+echo "$mounts" | while read -r options target; do
+    case $target/ in /proc/* | /sys/* | /dev/* | /mnt/* | /tmp/* | /run/*) continue ;; esac
+    ! mountpoint -q "$target" || mount --no-mtab -o "remount,bind,ro${options#r[ow]}" "$target"
+done
 mount -t tmpfs tmpfs /mnt
 for dir in $4; do
     mkdir -p "/mnt/overlays$dir/upper" "/mnt/overlays$dir/work"
@@ -63,7 +69,7 @@ for path in install.sh packaging completions docs Cargo.toml *.md LICENSE-* THIR
 done
 cat <&3 >/mnt/peermon
 chmod 755 /mnt/peermon
-mount -t tmpfs -o mode=1777 tmpfs /tmp
+for dir in /tmp /var/tmp /dev/shm; do mount -t tmpfs -o mode=1777 tmpfs $dir; done
 mount -t tmpfs tmpfs /run
 echo ready
 exec cat
@@ -75,7 +81,7 @@ pub struct Machine {
     overlay_dirs: &'static str,
 }
 
-/// Directories that get a writable overlay, in addition to the private /mnt, /tmp and /run.
+/// Directories that get a writable overlay, in addition to the private /mnt, /run, /tmp, /var/tmp and /dev/shm.
 const USER_OVERLAYS: &str = "";
 const ADMIN_OVERLAYS: &str = "/etc /usr /var";
 

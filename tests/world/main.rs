@@ -27,6 +27,7 @@ mod install_first_use;
 mod install_paths;
 mod install_sequences;
 mod install_system;
+mod isolation;
 mod jobs;
 mod key_advice;
 mod lab;

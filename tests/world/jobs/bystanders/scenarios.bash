@@ -13,8 +13,7 @@ has_mib() {
 
 # Gives the hosts their own /etc/peermon. Call it before the lab starts.
 use_private_etc() {
-    mkdir /tmp/etc /tmp/etc.work
-    mount -t overlay -o lowerdir=/etc,upperdir=/tmp/etc,workdir=/tmp/etc.work overlay /etc
+    overlay_etc
     install -D -m 644 /dev/null /etc/peermon/peermon.toml
 }
 

@@ -258,6 +258,7 @@ logs_repeat_nothing() {
 }
 
 login_keeps_site_variables() {
+    overlay_etc
     start_ada_network 1
     printf '%s\n' 'https_proxy="http://proxy"' ' export SITE=lab' '#OFF=1' 'ROCR_VISIBLE_DEVICES=' >/etc/environment
     export https_proxy=http://proxy SITE=lab OFF=1 OWN=1 ROCR_VISIBLE_DEVICES=
