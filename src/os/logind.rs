@@ -24,6 +24,10 @@ pub const LINGER_DIR: &str = "/var/lib/systemd/linger";
 /// Exists if systemd is the init system.
 const SYSTEMD_RUNTIME_DIR: &str = "/run/systemd/system";
 
+/// If the runtime directory has this file, no process counts as part of a session or unit. Only the tests create it,
+/// because they inherit the cgroup of the terminal or service that runs them.
+const IGNORE_CGROUP_MARKER: &str = "peermon-tests-ignore-cgroup";
+
 /// logind responds immediately if it is running.
 const BUSCTL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -185,6 +189,9 @@ fn is_lingering() -> bool {
 }
 
 fn read_cgroup(process: &str) -> String {
+    if runtime_dir().join(IGNORE_CGROUP_MARKER).exists() {
+        return String::new();
+    }
     fs::read_to_string(format!("/proc/{process}/cgroup")).unwrap_or_default()
 }
 

@@ -2,7 +2,8 @@
 
 use std::env;
 use std::ffi::OsStr;
-use std::fs;
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
@@ -15,6 +16,9 @@ use crate::fake_daemon::FakeDaemon;
 
 /// A client port that no daemon uses. A real daemon may be listening on the default port, where clients would find it.
 const UNUSED_PORT: &str = "1";
+
+/// Makes peermon ignore the login session or service that runs the tests; see `src/os/logind.rs`.
+const IGNORE_CGROUP_MARKER: &str = "peermon-tests-ignore-cgroup";
 
 /// The executable under test: `PEERMON_BINARY`, or the one that cargo built.
 pub fn binary() -> PathBuf {
@@ -88,7 +92,11 @@ pub struct Sandbox {
 
 impl Sandbox {
     pub fn new() -> Self {
-        Self { home: executable_tempdir(), has_daemon_setting: false }
+        let home = executable_tempdir();
+        let runtime_dir = home.path().join("run");
+        DirBuilder::new().mode(0o700).create(&runtime_dir).unwrap();
+        fs::write(runtime_dir.join(IGNORE_CGROUP_MARKER), "").unwrap();
+        Self { home, has_daemon_setting: false }
     }
 
     /// Writes the user's peermon.toml.

@@ -52,7 +52,6 @@ impl Host {
             daemon_options: String::new(),
             environment: Vec::new(),
         };
-        DirBuilder::new().mode(0o700).create(host.path("run")).unwrap();
         for (name, text) in PROC_FILES {
             host.write(&format!("proc/{name}"), text);
         }

@@ -33,7 +33,6 @@ impl Host {
             "# mine\n[gossip]\nport = {GOSSIP_PORT}\ninterval = 0.5\n[host]\nadvertise = \"{address}\"\nname = \"host{host}\"\n[client]\nport = {port}\ntcp = false\n"
         );
         let sandbox = Sandbox::new().with_settings(&settings);
-        fs::create_dir(sandbox.home.path().join("run")).unwrap();
         Self { sandbox, address, daemon: None }
     }
 

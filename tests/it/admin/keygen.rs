@@ -84,6 +84,8 @@ fn check_option_validates_key_files() {
         fs::set_permissions(path_of(name), fs::Permissions::from_mode(0o600)).unwrap();
     }
     fs::write(path_of("both"), old_key + &new_key).unwrap();
+    let count_files = || fs::read_dir(sandbox.home.path()).unwrap().count();
+    let file_count = count_files();
     for file_names in ["old", "both old", "old both", "new both"] {
         let chmod_result = fs::set_permissions(path_of("both"), fs::Permissions::from_mode(0o600));
         assert!(
@@ -101,7 +103,7 @@ fn check_option_validates_key_files() {
         "chmod 600 both",
     );
     check_failure(&sandbox.run("keygen --check /etc/passwd"), 1, "/etc/passwd is not a key file", "64 hex digits");
-    assert_eq!(fs::read_dir(sandbox.home.path()).unwrap().count(), 3, "--check must not create files");
+    assert_eq!(count_files(), file_count, "--check must not create files");
 }
 
 #[test]

@@ -27,7 +27,6 @@ fn missing_or_invalid_zone_is_rejected() {
     }
     check_rejected(&updater, "--zone", 2, "a value is missing after --zone", "--help");
     let sandbox = updater.sandbox.with_settings("[dns]\nzone = \"a b\"\n");
-    fs::create_dir_all(sandbox.home.path().join("run")).unwrap();
     let updater = Updater { sandbox, ..Updater::with_hosts(lab_hosts()) };
     check_rejected(&updater, "", 2, "[dns] zone: 'a b' is not a DNS name", "peermon.toml");
 }

@@ -20,8 +20,9 @@ pub fn run(script: &str) -> Option<String> {
     let machine = Machine::new("lab")?;
     let script = [HOSTS_SCRIPT, FAST_KEY_EXCHANGE, include_str!("lab.bash"), script].join("\n");
     fs::write(machine.path("/tmp/script"), script).unwrap();
-    // Files, because background processes would keep a pipe open.
-    let status = machine.shell("timeout 600 bash /tmp/script >/tmp/stdout 2>/tmp/stderr").code;
+    // The cgroup namespace hides the desktop or service that runs the tests. The output goes to files, because background
+    // processes would keep a pipe open.
+    let status = machine.shell("timeout 600 unshare --cgroup bash /tmp/script >/tmp/stdout 2>/tmp/stderr").code;
     assert_eq!(status, Some(0), "{}", machine.stdout_of("cat /tmp/stdout /tmp/stderr"));
 
     // A pipeline hides the status of all but its last command.
