@@ -15,7 +15,7 @@ use serde_json::Value as Json;
 use crate::command::Outcome;
 use crate::fixture::{self, cbor, extends, to_frame};
 use crate::host::Host;
-use crate::support::process::Process;
+use crate::support::process::{Process, output_within_deadline};
 
 pub const STORE: &str = ".local/state/peermon/jobs";
 
@@ -47,7 +47,7 @@ pub fn start() -> Host {
 }
 
 pub fn run(host: &Host, arguments: &str) -> Outcome {
-    host.job_command(arguments).output().unwrap().into()
+    output_within_deadline(&mut host.job_command(arguments))
 }
 
 /// The files below `directory`, relative to it.

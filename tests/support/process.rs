@@ -1,10 +1,12 @@
 //! A child process that does not outlive its test.
 
-use std::process::Child;
+use std::fs::{self, File};
+use std::process::{Child, Command};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use super::command::Outcome;
 use super::wait::eventually;
 
 /// A child process that is terminated when dropped.
@@ -21,6 +23,17 @@ impl Process {
     pub fn wait(&mut self) -> Option<i32> {
         eventually(|| self.0.try_wait().unwrap().ok_or_else(|| "the process is still running".to_owned())).code()
     }
+}
+
+/// Like `Command::output`, but fails the test if the command hangs.
+#[track_caller]
+pub fn output_within_deadline(command: &mut Command) -> Outcome {
+    let dir = tempfile::tempdir().unwrap();
+    let [stdout, stderr] = ["stdout", "stderr"].map(|name| dir.path().join(name));
+    command.stdout(File::create(&stdout).unwrap()).stderr(File::create(&stderr).unwrap());
+
+    let code = Process(command.spawn().unwrap()).wait();
+    Outcome::new(fs::read_to_string(stdout).unwrap(), fs::read_to_string(stderr).unwrap(), code)
 }
 
 impl Drop for Process {
