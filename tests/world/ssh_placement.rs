@@ -1,7 +1,6 @@
 //! Placement through real sshds: exclusive GPUs with `smarterSSH --gpu` in any shell, `--wait` order, and drains.
 
 use std::collections::BTreeSet;
-use std::process::Command;
 use std::time::Duration;
 
 use crate::command::{Outcome, binary};
@@ -141,8 +140,7 @@ fn pending_job_is_promptly_visible_to_other_daemons() {
     let demo = Demo::start(4);
     let peer_socket = demo.socket().with_file_name("2.sock");
     let pending = || {
-        let mut command = Command::new(binary());
-        command.args(["query", "--all", "--fields", "name,pending", "--output", "csv"]);
+        let mut command = demo.sandbox.peermon("query --all --fields name,pending --output csv");
         let output = command.env("PEERMON_SOCKET", &peer_socket).output().unwrap();
         String::from_utf8(output.stdout)
             .unwrap()

@@ -4,7 +4,6 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -15,9 +14,8 @@ use peermon::history::History;
 use peermon::model::{HostState, HostView, Timestamp};
 use peermon::scheduler::placement::{Policy, SelectionCriteria, rank};
 use serde_json::json;
-use tempfile::TempDir;
 
-use crate::command::{binary, copy_binary};
+use crate::command::{Sandbox, binary, copy_binary};
 use crate::dashboard::{Browser, example, is_browser_missing};
 use crate::fake_daemon::{Behavior, FakeDaemon, table};
 use crate::rows::{host_with_load, with_all_facts, with_facts};
@@ -40,8 +38,7 @@ while [ -e "$HOME/went" ]; do sleep 0.1; done
 
 /// A tmux pane that runs `peermon top`.
 struct Pane {
-    server: String,
-    home: TempDir,
+    sandbox: Sandbox,
 }
 
 impl Pane {
@@ -58,16 +55,14 @@ impl Pane {
 
     /// Runs the command that `build_command` returns for the home directory.
     fn with_command(columns: u32, rows: u32, build_command: impl Fn(&str) -> String) -> Option<Self> {
-        static NEXT_SERVER_ID: AtomicU32 = AtomicU32::new(0);
         if skip::unless_installed(&["/usr/bin/tmux"]) {
             return None;
         }
-        let server = format!("peermon-{}-{}", std::process::id(), NEXT_SERVER_ID.fetch_add(1, Ordering::Relaxed));
-        let pane = Self { server, home: tempfile::tempdir().unwrap() };
-        let home = pane.home.path().display();
-        fs::create_dir_all(pane.home.path().join(".config/peermon")).unwrap();
-        fs::write(pane.home.path().join(".config/peermon/peermon.toml"), "[ssh]\nprobe = false\n").unwrap();
-        let script = pane.home.path().join("ssh");
+        let pane = Self { sandbox: Sandbox::new() };
+        let home = pane.sandbox.home.path().display();
+        fs::create_dir_all(pane.sandbox.home.path().join(".config/peermon")).unwrap();
+        fs::write(pane.sandbox.home.path().join(".config/peermon/peermon.toml"), "[ssh]\nprobe = false\n").unwrap();
+        let script = pane.sandbox.home.path().join("ssh");
         fs::write(&script, SSH_STUB).unwrap();
         fs::set_permissions(&script, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
         let command_line = format!("cd '{home}'; {}", build_command(&home.to_string()));
@@ -77,9 +72,11 @@ impl Pane {
     }
 
     fn tmux(&self, args: &[&str]) -> String {
-        let output = Command::new("tmux")
-            .args(["-L", &self.server, "-f", "/dev/null"])
+        let output = self
+            .sandbox
+            .program("tmux", "-S tmux.sock -f /dev/null")
             .args(args)
+            .env("SHELL", "/bin/bash")
             .env("LC_ALL", "C.UTF-8")
             .env("TERM", "xterm-256color")
             .output()
@@ -181,13 +178,13 @@ fn keyboard_shortcuts_open_ssh_and_save_tagged_hosts() {
     pane.wait_for_screen("a table", |lines| screen_contains(lines, "node001"));
     pane.press(&["j", "j", "Enter"]);
     pane.wait_for_screen("the ssh session", |lines| screen_contains(lines, "on the other side"));
-    assert!(fs::read_to_string(pane.home.path().join("went")).unwrap().trim().ends_with("node003"));
-    fs::remove_file(pane.home.path().join("went")).unwrap();
+    assert!(fs::read_to_string(pane.sandbox.home.path().join("went")).unwrap().trim().ends_with("node003"));
+    fs::remove_file(pane.sandbox.home.path().join("went")).unwrap();
     let lines = pane.wait_for_screen("the table after ssh", |lines| screen_contains(lines, "node017"));
     assert!(!screen_contains(&lines, "d drain"), "{lines:?}");
     pane.press(&["Space", "Space", "w", "Enter"]);
     pane.wait_for_screen("the confirmation", |lines| screen_contains(lines, "wrote 2 hosts to hosts"));
-    assert_eq!(fs::read_to_string(pane.home.path().join("hosts")).unwrap(), "node003\nnode004\n");
+    assert_eq!(fs::read_to_string(pane.sandbox.home.path().join("hosts")).unwrap(), "node003\nnode004\n");
     pane.press(&["s"]);
     pane.wait_for_screen("the host details", |lines| {
         screen_contains(lines, "Eligible") && screen_contains(lines, "q back")
@@ -293,7 +290,7 @@ fn down_host_sorts_last_except_by_age() {
 fn writing_asks_before_replacing_a_file() {
     let daemon = lab(3);
     let Some(pane) = Pane::open(80, 24, &daemon.socket(), "") else { return };
-    let file = pane.home.path().join("hosts");
+    let file = pane.sandbox.home.path().join("hosts");
     fs::write(&file, "mine\n").unwrap();
     pane.wait_for_screen("a table", |lines| screen_contains(lines, "node001"));
 
@@ -327,9 +324,9 @@ fn login_works_after_upgrade_or_removal() {
         }
         pane.press(&["Enter"]);
         pane.wait_for_screen("the ssh session", |lines| {
-            pane.home.path().join("went").exists() && screen_contains(lines, "on the other side")
+            pane.sandbox.home.path().join("went").exists() && screen_contains(lines, "on the other side")
         });
-        fs::remove_file(pane.home.path().join("went")).unwrap();
+        fs::remove_file(pane.sandbox.home.path().join("went")).unwrap();
     }
 }
 
@@ -394,7 +391,7 @@ fn common_domain_is_omitted_except_for_actions() {
 
     pane.press(&["w", "Enter"]);
     pane.wait_for_screen("the confirmation", |lines| screen_contains(lines, "wrote 1 host"));
-    assert_eq!(fs::read_to_string(pane.home.path().join("hosts")).unwrap(), "alder.cs.example.edu\n");
+    assert_eq!(fs::read_to_string(pane.sandbox.home.path().join("hosts")).unwrap(), "alder.cs.example.edu\n");
 }
 
 #[test]
@@ -420,7 +417,7 @@ fn ctrl_z_suspends_and_fg_resumes() {
         return;
     };
     pane.wait_for_screen("a shell", |lines| screen_contains(lines, "shell>"));
-    pane.send(&Pane::top_command(&pane.home.path().display().to_string(), &daemon.socket()));
+    pane.send(&Pane::top_command(&pane.sandbox.home.path().display().to_string(), &daemon.socket()));
     pane.press(&["Enter"]);
     pane.wait_for_screen("a table", |lines| screen_contains(lines, "node001"));
     pane.press(&["C-z"]);
@@ -641,7 +638,7 @@ fn idle_screen_writes_under_1_kb_per_second() {
     let daemon = lab(100);
     let Some(pane) = Pane::open(80, 24, &daemon.socket(), "") else { return };
     pane.wait_for_screen("a table", |lines| screen_contains(lines, "node001"));
-    let output_file = pane.home.path().join("written");
+    let output_file = pane.sandbox.home.path().join("written");
     pane.tmux(&["pipe-pane", &format!("cat >'{}'", output_file.display())]);
     let start = Instant::now();
     thread::sleep(Duration::from_secs(6));
@@ -652,7 +649,7 @@ fn idle_screen_writes_under_1_kb_per_second() {
 #[test]
 fn prints_one_snapshot_when_piped() {
     let daemon = lab(3);
-    let output = Command::new(binary()).args(["top", "--ascii", "--socket"]).arg(daemon.socket()).output().unwrap();
+    let output = Sandbox::new().peermon("top --ascii --socket").arg(daemon.socket()).output().unwrap();
     let lines: Vec<String> = String::from_utf8(output.stdout).unwrap().lines().map(str::to_owned).collect();
     assert_eq!((lines.len(), output.status.code()), (5, Some(0)), "{lines:?}");
     assert!(lines[2].contains("node001  up ") && lines[2].contains(".......... 0.0/8"), "{lines:?}");
@@ -660,8 +657,8 @@ fn prints_one_snapshot_when_piped() {
 
 /// The exit code and all output of a command.
 fn run(daemon: &FakeDaemon, args: &str) -> (i32, String) {
-    let mut command = Command::new(binary());
-    let output = command.args(args.split(' ')).arg("--socket").arg(daemon.socket()).env("TZ", "UTC").output().unwrap();
+    let sandbox = Sandbox::new();
+    let output = sandbox.peermon(args).arg("--socket").arg(daemon.socket()).env("TZ", "UTC").output().unwrap();
     (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
@@ -852,7 +849,10 @@ fn top_exits_on_terminal_hangup_without_sighup() {
     let path = ptsname_r(&master).unwrap();
     let slave = || fs::File::options().read(true).write(true).custom_flags(OFlag::O_NOCTTY.bits()).open(&path).unwrap();
     assert!(Command::new("stty").args(["rows", "24", "cols", "80"]).stdin(slave()).status().unwrap().success());
-    let mut top = Command::new("setsid")
+    let sandbox = Sandbox::new();
+    let mut top = sandbox
+        .program("setsid", "")
+        .env("TERM", "xterm")
         .arg(binary())
         .args(["top", "--socket"])
         .arg(daemon.socket())

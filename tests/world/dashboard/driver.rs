@@ -26,14 +26,14 @@ pub struct Browser {
 impl Browser {
     pub fn launch() -> Self {
         let port = free_port();
+        let profile = tempfile::tempdir().unwrap();
         let mut driver = Command::new("chromedriver");
         driver.arg(format!("--port={port}")).stdout(Stdio::null()).stderr(Stdio::null());
-        let mut browser = Self {
-            port,
-            session: String::new(),
-            _driver: Process(driver.spawn().unwrap()),
-            profile: tempfile::tempdir().unwrap(),
-        };
+        // The browser also keeps certificates, crash reports and caches outside its profile.
+        for name in ["HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME", "XDG_DATA_HOME"] {
+            driver.env(name, profile.path());
+        }
+        let mut browser = Self { port, session: String::new(), _driver: Process(driver.spawn().unwrap()), profile };
         eventually(|| ensure(TcpStream::connect(("127.0.0.1", port)).is_ok(), "chromedriver is not listening"));
         let arguments = [
             "--headless=new",

@@ -34,6 +34,7 @@ impl Terminal {
         command.args(["90", "sh", "-c", line]).current_dir(self.work.path()).env_clear();
         command.env("PATH", format!("{}:/usr/bin:/bin", binary().parent().unwrap().display()));
         command.env("HOME", self.home.path()).env("PEERMON_CONFIG_DIR", self.home.path());
+        command.env("XDG_RUNTIME_DIR", self.demo.sandbox.home.path().join("run"));
         command.env("PEERMON_SOCKET", self.demo.socket());
         command
     }

@@ -18,7 +18,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
 
-use crate::command::binary;
+use crate::command::{Sandbox, binary};
 use crate::support::wait::{ensure, eventually_within};
 
 /// The time within which a crashed host is excluded.
@@ -32,6 +32,8 @@ const TIMEOUT_FACTOR: u32 = 3;
 pub struct Demo {
     child: Child,
     dir: TempDir,
+    /// Where the user's commands run.
+    pub sandbox: Sandbox,
     lines: Receiver<String>,
     /// The initial output: the table and the suggested commands.
     pub banner: Vec<String>,
@@ -40,16 +42,17 @@ pub struct Demo {
 impl Demo {
     /// Starts a demo of `count` daemons and reads its output up to the Ctrl-C line.
     pub fn start(count: usize) -> Self {
-        Self::from_command(Command::new(binary()).args(["demo", &count.to_string()]))
+        let sandbox = Sandbox::new();
+        Self::from_command(&mut sandbox.peermon(&format!("demo {count}")), sandbox)
     }
 
-    fn from_command(command: &mut Command) -> Self {
+    fn from_command(command: &mut Command, sandbox: Sandbox) -> Self {
         let dir = tempfile::Builder::new().prefix("demo ").tempdir().unwrap();
         let mut child = command.env("TMPDIR", dir.path()).stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
         let stdout = BufReader::new(child.stdout.take().unwrap());
         let (sender, lines) = mpsc::channel();
         thread::spawn(move || stdout.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
-        let mut demo = Self { child, dir, lines, banner: Vec::new() };
+        let mut demo = Self { child, dir, sandbox, lines, banner: Vec::new() };
         while demo.banner.last().is_none_or(|line| !line.starts_with("Ctrl-C")) {
             let line = demo
                 .lines
@@ -74,14 +77,13 @@ impl Demo {
     /// Runs `line` in a shell, after the `export` command that the demo suggests.
     pub fn shell(&self, line: &str) -> Output {
         let export = self.commands()[0];
-        Command::new("sh").args(["-c", &format!("{export}\n{line}")]).env("HOME", self.dir.path()).output().unwrap()
+        self.sandbox.program("sh", "-c").arg(format!("{export}\n{line}")).output().unwrap()
     }
 
     /// Runs `peermon query`, checks that stderr is empty and returns stdout.
     pub fn query(&self, arguments: &[&str]) -> String {
-        let mut command = Command::new(binary());
-        command.arg("query").args(arguments).env("HOME", self.dir.path()).env("PEERMON_SOCKET", self.socket());
-        let output = command.output().unwrap();
+        let output =
+            self.sandbox.peermon("query").args(arguments).env("PEERMON_SOCKET", self.socket()).output().unwrap();
         assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
         String::from_utf8(output.stdout).unwrap()
     }
@@ -348,8 +350,9 @@ fn demo_with_blocked_stdout_exits_on_sigterm() {
     let (_reader, mut writer) = std::io::pipe().unwrap();
     nix::fcntl::fcntl(&writer, nix::fcntl::FcntlArg::F_SETPIPE_SZ(4_096)).unwrap();
     writer.write_all(&[b'x'; 4_096]).unwrap();
-    let mut command = Command::new(binary());
-    command.args(["demo", "2"]).env("TMPDIR", dir.path()).stdin(Stdio::null()).stdout(writer);
+    let sandbox = Sandbox::new();
+    let mut command = sandbox.peermon("demo 2");
+    command.env("TMPDIR", dir.path()).stdout(writer);
     let mut child = command.spawn().unwrap();
     drop(command);
     thread::sleep(Duration::from_secs(4));
@@ -394,13 +397,8 @@ fn demo_redraws_on_terminal_until_ctrl_c() {
 
 #[test]
 fn demo_ignores_other_demos_and_user_settings() {
-    let home = tempfile::tempdir().unwrap();
-    let settings = home.path().join(".config/peermon");
-    fs::create_dir_all(&settings).unwrap();
-    fs::write(settings.join("peermon.toml"), "[gossip]\nnonsense = 1\n").unwrap();
-    let mut command = Command::new(binary());
-    let first =
-        Demo::from_command(command.args(["demo", "2"]).env("HOME", home.path()).env("PEERMON_SOCKET", "/nowhere"));
+    let sandbox = Sandbox::new().with_settings("[gossip]\nnonsense = 1\n");
+    let first = Demo::from_command(sandbox.peermon("demo 2").env("PEERMON_SOCKET", "/nowhere"), Sandbox::new());
     let second = Demo::start(3);
     // If the demos could discover each other, they would do so within this time.
     thread::sleep(Duration::from_secs(3));
@@ -411,8 +409,7 @@ fn demo_ignores_other_demos_and_user_settings() {
 
 #[track_caller]
 fn check_start_fails(dir: &Path, message: &str, hint: &str) {
-    let Output { status, stdout, stderr } =
-        Command::new(binary()).args(["demo", "3"]).env("TMPDIR", dir).output().unwrap();
+    let Output { status, stdout, stderr } = Sandbox::new().peermon("demo 3").env("TMPDIR", dir).output().unwrap();
     let error_text = String::from_utf8(stderr).unwrap();
     assert_eq!((status.code(), stdout.as_slice()), (Some(1), [].as_slice()), "{error_text}");
     let lines: Vec<&str> = error_text.lines().collect();
@@ -436,7 +433,7 @@ fn unusable_tmpdir_is_reported() {
 
 #[track_caller]
 fn check_count_rejected(count: &str) {
-    let Output { status, stdout, stderr } = Command::new(binary()).args(["demo", count]).output().unwrap();
+    let Output { status, stdout, stderr } = Sandbox::new().peermon("demo").arg(count).output().unwrap();
     let error_text = String::from_utf8(stderr).unwrap();
     assert_eq!((status.code(), stdout.as_slice()), (Some(2), [].as_slice()), "{count}");
     let expected = format!("peermon demo: '{count}' is not a number of daemons (1 to 60)");

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::command::binary;
+use crate::command::{Sandbox, binary};
 use crate::demo::Demo;
 use crate::readme::code_blocks;
 use crate::skip;
@@ -38,14 +38,10 @@ pub struct DemoServer {
 impl DemoServer {
     pub fn start() -> Self {
         let (demo, port, agent_port) = (Demo::start(4), free_port(), free_port());
-        let server = Command::new(binary())
-            .args([
-                "serve",
-                "--listen",
-                &format!("127.0.0.1:{port}"),
-                "--haproxy-agent",
-                &format!("127.0.0.1:{agent_port}"),
-            ])
+        let server = demo
+            .sandbox
+            .peermon("serve")
+            .args(["--listen", &format!("127.0.0.1:{port}"), "--haproxy-agent", &format!("127.0.0.1:{agent_port}")])
             .env("PEERMON_SOCKET", demo.socket())
             .stderr(Stdio::null())
             .spawn()
@@ -130,7 +126,7 @@ fn serves_host_table_and_rejects_bad_requests() {
         let (head, _) = server.request(request);
         assert!(head.starts_with(&format!("HTTP/1.1 {status} ")), "{request}: {head}");
     }
-    let public_listen = Command::new(binary()).args(["serve", "--listen", "0.0.0.0:0"]).output().unwrap();
+    let public_listen = Sandbox::new().peermon("serve --listen 0.0.0.0:0").output().unwrap();
     assert_eq!(public_listen.status.code(), Some(2));
     assert!(String::from_utf8_lossy(&public_listen.stderr).contains("--allow"), "{public_listen:?}");
     server.stop();

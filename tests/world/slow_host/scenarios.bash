@@ -155,18 +155,21 @@ proportional_memory() {
     matches_kernel pool orphans freed
 }
 
+ROOT_CONTROLLERS=/sys/fs/cgroup/cgroup.subtree_control
+
 # Gives node2 the mounts of a container with a quota of a fifth of a CPU. Its cgroups are in the array `groups`.
 create_container() {
     local name
     name=peermon-test-$(</proc/sys/kernel/random/uuid)
     if [ -e /sys/fs/cgroup/cgroup.controllers ]; then
-        echo +cpu >/sys/fs/cgroup/cgroup.subtree_control
+        grep -qw cpu $ROOT_CONTROLLERS || has_enabled_cpu=yes
+        echo +cpu >$ROOT_CONTROLLERS
         groups=("/sys/fs/cgroup/$name")
     else
         mapfile -t groups < <(realpath /sys/fs/cgroup/{cpu,cpuacct}/"$name" | uniq)
     fi
     mkdir "${groups[@]}"
-    trap 'kill -KILL "$(<"$LAB_DIR/2/holder")"; for group in "${groups[@]}"; do eventually rmdir "$group"; done' EXIT
+    trap remove_container EXIT
 
     # The weight lets it reach its quota while other tests keep the machine busy.
     if [ -e "${groups[0]}/cpu.max" ]; then
@@ -177,6 +180,13 @@ create_container() {
         echo 102400 >"${groups[0]}/cpu.shares"
     fi
     for group in "${groups[@]}"; do run_on 2 mount --bind "$group" "${group%/*}"; done
+}
+
+# Leaves the real machine's cgroups as they were.
+remove_container() {
+    kill -KILL "$(<"$LAB_DIR/2/holder")"
+    for group in "${groups[@]}"; do eventually rmdir "$group"; done
+    [ -z "${has_enabled_cpu-}" ] || echo -cpu >$ROOT_CONTROLLERS
 }
 
 # in_container COMMAND...
