@@ -275,6 +275,7 @@ mod tests {
         crate::os::fs::write_executable(&dir.path().join("nvidia-smi"), &script);
         Command::new("sh")
             .args(["-c", &devices.remote_command(&user_command)])
+            .env_clear()
             .env("SHELL", "/bin/sh")
             .env("PATH", format!("{}:/usr/bin:/bin", dir.path().display()))
             .output()

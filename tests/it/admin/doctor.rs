@@ -8,6 +8,7 @@ use peermon::model::{DaemonStatus, HostView};
 use serde_json::Value;
 
 use crate::fake_daemon::{Behavior, FakeDaemon, status, table};
+use crate::gpus::{host_with_gpus, idle_gpu};
 use crate::rows::host;
 
 fn run_doctor(args: &[&str]) -> Output {
@@ -66,7 +67,9 @@ fn invalid_reply_exits_1_and_usage_error_exits_2() {
 #[test]
 fn checks_without_helper_are_reported() {
     let status = DaemonStatus { up_seconds: 60, address: [127, 0, 0, 1].into(), ..status() };
-    let daemon = FakeDaemon::with_behavior(Behavior::OldDaemon(Box::new((table(vec![host("node1")]), status))));
+    // The daemon reports a GPU, because doctor would otherwise warn about this machine's real ones instead.
+    let hosts = vec![host_with_gpus(vec![idle_gpu("A100", 40_960)])];
+    let daemon = FakeDaemon::with_behavior(Behavior::OldDaemon(Box::new((table(hosts), status))));
     for (action, is_reported) in [("warn", true), ("off", false)] {
         let sandbox = crate::command::Sandbox::new().with_settings(&format!("[sense]\nchecks.disk = '{action}'\n"));
         let report = sandbox.run(&format!("doctor --user --socket {}", daemon.socket().display())).stdout;

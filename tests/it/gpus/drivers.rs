@@ -15,7 +15,7 @@ use crate::command::{binary, write_executable};
 use crate::support::nvml;
 use crate::support::scratch::executable_tempdir;
 
-/// A fake machine whose files a test creates.
+/// A fake machine whose files a test creates. It hides the real machine's NVML and `nvidia-smi` behind unusable ones.
 pub(crate) struct Workstation {
     root: TempDir,
     pub with_library: bool,
@@ -23,7 +23,9 @@ pub(crate) struct Workstation {
 
 impl Workstation {
     pub fn new() -> Self {
-        Self { root: executable_tempdir(), with_library: true }
+        let machine = Self { root: executable_tempdir(), with_library: true };
+        machine.write(&[("lib/libnvidia-ml.so.1", "")]).install_smi("exit 127");
+        machine
     }
 
     pub fn write(&self, files: &[(&str, &str)]) -> &Self {
@@ -89,9 +91,8 @@ impl Workstation {
         command.env_clear().env("HOME", self.root.path()).env("NVML_STUB", self.path("nvml"));
         command.env("PEERMON_CONFIG_DIR", self.path("etc/peermon"));
         command.env("PATH", format!("{}:/usr/bin:/bin", self.path("bin").display()));
-        if self.with_library {
-            command.env("LD_LIBRARY_PATH", nvml::library_dir());
-        }
+        let library_dir = if self.with_library { nvml::library_dir().to_owned() } else { self.path("lib") };
+        command.env("LD_LIBRARY_PATH", library_dir);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap()
     }
 }

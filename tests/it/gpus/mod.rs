@@ -11,7 +11,7 @@ mod requests;
 use peermon::facts::{Gpu, Gpus, HostFacts};
 use peermon::model::HostView;
 
-fn idle_gpu(model: &str, mib: u64) -> Gpu {
+pub(crate) fn idle_gpu(model: &str, mib: u64) -> Gpu {
     Gpu {
         model: model.to_owned(),
         memory_total_bytes: Some(mib << 20),
@@ -51,7 +51,7 @@ pub(crate) fn peer_view(name: &str, facts: &HostFacts) -> HostView {
     HostView { further: optional_facts, ..crate::rows::host(name) }
 }
 
-fn host_with_gpus(list: Vec<Gpu>) -> HostView {
+pub(crate) fn host_with_gpus(list: Vec<Gpu>) -> HostView {
     peer_view("node1", &gpu_facts(list))
 }
 
