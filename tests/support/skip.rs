@@ -3,6 +3,7 @@
 
 use std::io::Write;
 use std::path::Path;
+use std::process::Command;
 use std::thread;
 
 /// Set to 1 if every test must run, as in CI. A skip is then a failure.
@@ -44,6 +45,15 @@ pub fn unless_installed(programs: &[&str]) -> bool {
         because(&format!("no {program} here"));
     }
     missing.is_some()
+}
+
+/// Skips the calling test and returns true unless `script`, which runs a command on a terminal, is in the PATH.
+pub fn unless_script_installed() -> bool {
+    let is_installed = Command::new("script").arg("--version").output().is_ok();
+    if !is_installed {
+        because("script (util-linux) is not installed");
+    }
+    !is_installed
 }
 
 fn is_required() -> bool {

@@ -11,6 +11,7 @@ use peermon::wire::client::{HostTable, Placement};
 use crate::command::{Outcome, Sandbox, binary, check_failure, run_against};
 use crate::fake_daemon::{Behavior, FakeDaemon, table};
 use crate::rows::host_with_load;
+use crate::skip;
 use crate::support::kernel::{self, Feature};
 
 /// Three hosts, best first, with 16, 8 and 4 cores.
@@ -369,6 +370,9 @@ fn host_file_can_be_written_to_inherited_descriptor() {
         ("script -qec 'MPIGEN /dev/stdout' /dev/null </dev/null | tr -d '\\r'", line.clone()),
         ("script -qec 'MPIGEN /dev/tty' /dev/null </dev/null | tr -d '\\r'", line.clone()),
     ] {
+        if script.starts_with("script ") && skip::unless_script_installed() {
+            continue;
+        }
         if script.contains("/dev/tty") && kernel::skip_without(Feature::ControllingTerminal) {
             continue;
         }

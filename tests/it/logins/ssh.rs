@@ -14,6 +14,7 @@ use peermon::wire::client::{HostTable, Placement, Reply, encode_reply};
 use crate::command::{Outcome, Sandbox, binary, check_failure, run_against};
 use crate::fake_daemon::{Behavior, FakeDaemon, table};
 use crate::rows::{host, host_with_load, stray_load_lab};
+use crate::skip;
 use crate::support::ports::free_port;
 
 /// Three hosts, best first: idle, half busy and overloaded.
@@ -229,6 +230,9 @@ fn without_terminal_only_shells_name_their_host() {
 
 #[test]
 fn terminal_shows_one_connecting_line() {
+    if skip::unless_script_installed() {
+        return;
+    }
     let sandbox = Sandbox::new();
     let (ssh, daemon) = (ssh_stub(&sandbox, 22), FakeDaemon::with_hosts(lab()));
     let line = format!("'{}' ssh --no-probe --socket '{}'", binary().display(), daemon.socket().display());

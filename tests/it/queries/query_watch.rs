@@ -14,13 +14,12 @@ use crate::support::wait::{ensure, eventually};
 /// Runs a shell command on a 10-line terminal and returns its output, or `None` if `script` is missing.
 /// The file `screen` has the output so far.
 fn run_on_terminal(sandbox: &Sandbox, command: &str) -> Option<String> {
+    if skip::unless_script_installed() {
+        return None;
+    }
     let mut script = sandbox.program("script", "--quiet --flush --return --command");
     let output = script.arg(format!("stty rows 10 cols 60; {command}")).arg("screen").env("TERM", "xterm").output();
-    let Ok(output) = output else {
-        skip::because("needs script (bsdutils)");
-        return None;
-    };
-    Some(Outcome::from(output).stdout.replace("\r\n", "\n"))
+    Some(Outcome::from(output.unwrap()).stdout.replace("\r\n", "\n"))
 }
 
 fn query_command(daemon: &FakeDaemon, arguments: &str) -> String {

@@ -8,6 +8,7 @@ use peermon::model::{DaemonStatus, HostView};
 use crate::command::{Outcome, Sandbox, binary};
 use crate::fake_daemon::{Behavior, FakeDaemon, status, table};
 use crate::rows::{host, with_all_facts};
+use crate::skip;
 
 /// Runs `peermon` on a terminal and returns the combined stdout and stderr.
 fn run_on_terminal(sandbox: &Sandbox, daemon: &FakeDaemon, arguments: &str) -> String {
@@ -20,6 +21,9 @@ fn run_on_terminal(sandbox: &Sandbox, daemon: &FakeDaemon, arguments: &str) -> S
 
 #[test]
 fn keyless_network_warning_is_shown_once_per_day() {
+    if skip::unless_script_installed() {
+        return;
+    }
     let daemon_with = |status: DaemonStatus| {
         FakeDaemon::with_behavior(Behavior::OldDaemon(Box::new((table(vec![host("a")]), status))))
     };
@@ -44,6 +48,9 @@ fn keyless_network_warning_is_shown_once_per_day() {
 
 #[test]
 fn mixed_version_notice_is_shown_once() {
+    if skip::unless_script_installed() {
+        return;
+    }
     let older = [host("a"), host("b")];
     let mixed: Vec<HostView> = older.iter().cloned().chain([with_all_facts(host("c"))]).collect();
     let sandbox = Sandbox::new();
