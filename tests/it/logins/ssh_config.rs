@@ -88,6 +88,13 @@ impl Home {
     }
 }
 
+/// The major and minor version of `ssh`, which describes itself like "OpenSSH_8.4p1 Debian-5".
+fn openssh_version() -> (u32, u32) {
+    let description = Outcome::from(Command::new("ssh").arg("-V").output().unwrap()).stderr;
+    let mut numbers = description.split(|letter: char| !letter.is_ascii_digit()).filter_map(|part| part.parse().ok());
+    (numbers.next().unwrap(), numbers.next().unwrap())
+}
+
 /// Extracts the address and the host key alias from the output of `ssh -G`.
 fn resolved_destination(output: &str) -> (String, String) {
     let value = |keyword: &str| {
@@ -242,7 +249,7 @@ fn ssh_alias_resolves_to_best_host() {
         (host("idle").address.to_string(), "idle".to_owned()),
         "{outcome:?}"
     );
-    assert!(outcome.stdout.contains("\nuser bob\n"), "other settings for the alias still apply: {outcome:?}");
+    assert!(outcome.stdout.lines().any(|line| line == "user bob"), "the alias keeps its other settings: {outcome:?}");
     let outcome = home.run_ssh(&daemon, "-G other");
     assert_eq!(resolved_destination(&outcome.stdout), ("other".to_owned(), String::new()));
     assert_eq!(daemon.placements(), [], "ssh -G must not record a placement");
@@ -306,6 +313,9 @@ fn ssh_alias_warns_if_no_host_is_chosen() {
 #[test]
 fn concurrent_ssh_processes_get_consistent_host_choices() {
     let Some(home) = Home::new().install_or_skip("-r --no-probe") else { return };
+    if openssh_version() < (8, 7) {
+        return skip::because("OpenSSH before 8.7 fails if a file that Include has listed disappears");
+    }
     let rows: Vec<HostView> = (0..40).map(|number| host(&format!("node{number}"))).collect();
     let pairs: BTreeSet<_> = rows.iter().map(|row| (row.address.to_string(), row.name.to_string())).collect();
     let daemon = FakeDaemon::with_hosts(rows);
