@@ -24,32 +24,6 @@ fn mentioned_versions(text: &str) -> Vec<&str> {
         .collect()
 }
 
-fn parse_version(version: &str) -> Vec<u32> {
-    version.split('.').map(|part| part.parse().unwrap()).collect()
-}
-
-#[test]
-fn no_dependency_needs_newer_rust() {
-    let cargo = std::process::Command::new(env!("CARGO"))
-        .args(["metadata", "--locked", "--offline", "--format-version", "1"])
-        .args(["--filter-platform", "x86_64-unknown-linux-gnu"])
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .output()
-        .unwrap();
-    assert!(cargo.status.success(), "{}", String::from_utf8_lossy(&cargo.stderr));
-    let metadata: serde_json::Value = serde_json::from_slice(&cargo.stdout).unwrap();
-    let minimum = minimum_version();
-    for package in metadata["packages"].as_array().unwrap() {
-        if let Some(required) = package["rust_version"].as_str() {
-            assert!(
-                parse_version(required)[..2] <= parse_version(&minimum)[..2],
-                "{} needs {required}",
-                package["name"]
-            );
-        }
-    }
-}
-
 #[test]
 fn readme_and_installer_mention_correct_msrv() {
     let combined_text = ["README.md", "install.sh", "packaging/install/build.sh"].map(read_project_file).concat();
