@@ -147,6 +147,9 @@ fn normalize(stream: &[u8]) -> Vec<Value> {
                 fixture::mask(&mut message, &varying.split(' ').collect::<Vec<_>>());
                 // This depends on whether and when the account has submitted other jobs on this machine.
                 fixture::replace(&mut message, "time_since_resumption", &Value::Null);
+                // These locate the job's programs. For example, `sh` is dash on one machine and bash on another.
+                fixture::replace(&mut message, "path", &Value::Null);
+                fixture::replace(&mut message, "target", &Value::Null);
                 messages.push(message);
             }
         }

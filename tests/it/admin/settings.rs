@@ -22,7 +22,10 @@ fn read_settings(sandbox: &Sandbox) -> String {
 #[track_caller]
 fn check_stdout(sandbox: &Sandbox, arguments: &str, expected_stdout: &str) {
     let expected = Outcome { stdout: expected_stdout.to_owned(), stderr: String::new(), code: Some(0) };
-    assert_eq!(sandbox.run(arguments), expected, "{arguments}");
+    let mut outcome = sandbox.run(arguments);
+    // No variable hides /tmp, where the socket of this account's real daemon may be.
+    outcome.stderr = outcome.stderr.split_inclusive('\n').filter(|line| !line.contains("restart the daemon")).collect();
+    assert_eq!(outcome, expected, "{arguments}");
 }
 
 #[test]
