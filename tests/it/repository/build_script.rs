@@ -10,7 +10,7 @@ const SCRIPT: &str = r#"
 rustc --edition 2024 -o script "$PROJECT/build.rs"
 export CARGO_PKG_VERSION=9 PROFILE=release OUT_DIR=/t/release/build/p/out script=$PWD/script
 export GIT_CONFIG_GLOBAL=/dev/null GIT_AUTHOR_NAME=a GIT_AUTHOR_EMAIL=a@b GIT_COMMITTER_NAME=a GIT_COMMITTER_EMAIL=a@b
-unset GIT_DIR GIT_WORK_TREE GIT_INDEX_FILE CARGO_TARGET_DIR
+unset GIT_DIR GIT_WORK_TREE GIT_INDEX_FILE CARGO_TARGET_DIR CDPATH
 show() { echo "$1: $(cd "$2" && "$script" | sed -n "s/$hash/HASH/; s/.*LONG_VERSION=//p")"; }
 git init --quiet repo && cd repo && mkdir packaging
 cp "$PROJECT/.gitattributes" "$PROJECT/Cargo.toml" . && cp "$PROJECT/packaging/build" packaging
