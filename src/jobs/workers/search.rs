@@ -49,6 +49,14 @@ pub(super) enum SearchResult {
     Failed(Failure),
 }
 
+/// Why the pool itself has ended a search. `Attempts::connect` only sees an error.
+enum StopReason {
+    /// The pool has enough workers, or the waiting worker was cancelled.
+    NotNeeded,
+    /// Every eligible host has refused the login.
+    Refused(Failure),
+}
+
 /// Answers each request with one [`Event::SearchDone`]. `peermon cancel` ends a search, and the pool then starts another.
 pub(super) fn serve_host_searches(
     mut launcher: Launcher<'_>,
@@ -62,12 +70,14 @@ pub(super) fn serve_host_searches(
 
     let mut attempts = Attempts::default();
     for () in requests {
-        let mut refusal = None;
+        let mut stop_reason = None;
         let result = attempts.connect(&launcher, &mut requester, |ranking| {
-            if is_cancelled.swap(false, Ordering::Relaxed) {
-                return Err(Failure::new(Exit::Success, "the waiting worker was cancelled", ""));
+            let demand = demand.lock().expect("a panic ends the process");
+            if is_cancelled.swap(false, Ordering::Relaxed) || demand.active_workers >= demand.wanted_workers {
+                stop_reason = Some(StopReason::NotNeeded);
+                return Err(Failure::new(Exit::Failed, "the worker is no longer needed", ""));
             }
-            demand.lock().expect("a panic ends the process").filter_ranking(ranking, &mut refusal)
+            demand.filter_ranking(ranking, &mut stop_reason)
         });
 
         // A successful search gives its requester to the worker, so the next search needs a new one.
@@ -78,8 +88,11 @@ pub(super) fn serve_host_searches(
                 launcher.ignore_min_hosts();
                 SearchResult::Host(Box::new((connections.remove(0), requester)))
             }
-            Err(failure) if failure.exit == Exit::Success => SearchResult::NotNeeded,
-            Err(failure) => refusal.map_or(SearchResult::Failed(failure), SearchResult::Refused),
+            Err(failure) => match stop_reason {
+                Some(StopReason::NotNeeded) => SearchResult::NotNeeded,
+                Some(StopReason::Refused(refusal)) => SearchResult::Refused(refusal),
+                None => SearchResult::Failed(failure),
+            },
         };
         requester = next_worker_requester;
 
@@ -89,16 +102,12 @@ pub(super) fn serve_host_searches(
 }
 
 impl WorkerDemand {
-    /// Keeps the hosts that can take a worker now. Sets `refusal` if it fails because of refused logins.
+    /// Keeps the hosts that can take a worker now. Sets `stop_reason` if it fails because of refused logins.
     ///
-    /// After an error with `Exit::NoEligibleHost`, the search waits for another round. Other errors end it, and
-    /// [`Exit::Success`] means that it is not needed.
-    fn filter_ranking(&self, ranking: &mut Ranking<'_>, refusal: &mut Option<Failure>) -> Result<(), Failure> {
+    /// After an error with `Exit::NoEligibleHost`, the search waits for another round. Other errors end it.
+    fn filter_ranking(&self, ranking: &mut Ranking<'_>, stop_reason: &mut Option<StopReason>) -> Result<(), Failure> {
         let Self { wanted_workers, active_workers, occupied_hosts, login_refusals, has_any_worker_started, .. } = self;
         let now = clock::now();
-        if active_workers >= wanted_workers {
-            return Err(Failure::new(Exit::Success, "no further worker is needed", ""));
-        }
 
         ranking.exclude(&ExclusionReason::ConsoleInUse, |host| {
             UserPresence::from_host(host).is_some_and(|presence| presence.console)
@@ -116,7 +125,8 @@ impl WorkerDemand {
             && ranking.eligible.is_empty()
             && !has_any_worker_started
         {
-            return Err(refusal.insert(failure.clone()).clone());
+            *stop_reason = Some(StopReason::Refused(failure.clone()));
+            return Err(failure.clone());
         }
 
         ranking.eligible.retain(|ranked| !occupied_hosts.contains(&ranked.host.id));
