@@ -53,8 +53,39 @@ impl Run {
     }
 }
 
-/// The end of a run, its status and its source. A run starts where the previous one ends, and the first at step 0.
-type StoredRun = (u32, Status, Option<[u8; 6]>);
+/// A run in the list. It starts where the previous one ends, and the first at step 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "RunTuple", into = "RunTuple")]
+struct StoredRun {
+    end: u32,
+    status: Status,
+    source: Option<[u8; 6]>,
+}
+
+/// The form of a [`StoredRun`] in the history file.
+type RunTuple = (u32, Status, Option<[u8; 6]>);
+
+impl From<RunTuple> for StoredRun {
+    fn from((end, status, source): RunTuple) -> Self {
+        Self { end, status, source }
+    }
+}
+
+impl From<StoredRun> for RunTuple {
+    fn from(run: StoredRun) -> Self {
+        (run.end, run.status, run.source)
+    }
+}
+
+impl StoredRun {
+    fn new(end: u64, status: Status, source: Option<NodeId>) -> Self {
+        Self { end: end as u32, status, source: source.map(|id| *id.as_bytes()) }
+    }
+
+    fn unknown_until(end: u32) -> Self {
+        Self { end, status: Status::Unknown, source: None }
+    }
+}
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Presence(Vec<StoredRun>);
@@ -63,7 +94,7 @@ impl Presence {
     /// The first step that is known.
     pub fn start(&self) -> u64 {
         match self.0.first() {
-            Some((end, Status::Unknown, _)) => u64::from(*end),
+            Some(run) if run.status == Status::Unknown => run.end.into(),
             _ => 0,
         }
     }
@@ -74,15 +105,16 @@ impl Presence {
     }
 
     fn start_of(&self, index: usize) -> u64 {
-        if index == 0 { 0 } else { self.0[index - 1].0.into() }
+        if index == 0 { 0 } else { self.0[index - 1].end.into() }
     }
 
     fn index_at(&self, step: u64) -> usize {
-        self.0.partition_point(|(end, ..)| u64::from(*end) <= step)
+        self.0.partition_point(|run| u64::from(run.end) <= step)
     }
 
     fn run(&self, index: usize) -> Run {
-        let (end, status, source) = self.0.get(index).copied().unwrap_or((u32::MAX, Status::Unknown, None));
+        let StoredRun { end, status, source } =
+            self.0.get(index).copied().unwrap_or(StoredRun::unknown_until(u32::MAX));
         Run { steps: self.start_of(index)..end.into(), status, source: source.map(NodeId::from_bytes) }
     }
 
@@ -109,10 +141,10 @@ impl Presence {
 
     /// Lengthens the last run by `steps`, if they follow it directly.
     pub fn continue_through(&mut self, steps: Steps) {
-        if let Some((end, ..)) = self.0.last_mut()
-            && u64::from(*end) == steps.start
+        if let Some(last) = self.0.last_mut()
+            && u64::from(last.end) == steps.start
         {
-            *end = steps.end as u32;
+            last.end = steps.end as u32;
         }
     }
 
@@ -121,8 +153,8 @@ impl Presence {
         if steps.is_empty() {
             return;
         }
-        let new = (steps.end as u32, status, source.map(|id| *id.as_bytes()));
-        if self.0.last() == Some(&(steps.start as u32, new.1, new.2)) {
+        let new = StoredRun::new(steps.end, status, source);
+        if self.0.last() == Some(&StoredRun::new(steps.start, status, source)) {
             return self.continue_through(steps);
         }
 
@@ -130,7 +162,7 @@ impl Presence {
         // `remainder` is the first of these. The last needs no change, because runs store only their ends.
         let replaced = self.index_at(steps.start)..self.index_at(steps.end);
         let cut = self.run(replaced.start);
-        let remainder = (steps.start as u32, cut.status, cut.source.map(|id| *id.as_bytes()));
+        let remainder = StoredRun::new(steps.start, cut.status, cut.source);
         let remainder = (cut.steps.start < steps.start).then_some(remainder);
         self.0.reserve_exact((self.0.len() + 2).next_multiple_of(RUNS_PER_BLOCK) - self.0.len());
         self.0.splice(replaced, remainder.into_iter().chain([new]));
@@ -143,16 +175,16 @@ impl Presence {
 
     /// Follows a peer to its new id.
     pub fn replace_source(&mut self, old: NodeId, new: NodeId) {
-        for (.., source) in self.0.iter_mut().filter(|(.., source)| *source == Some(*old.as_bytes())) {
-            *source = Some(*new.as_bytes());
+        for run in self.0.iter_mut().filter(|run| run.source == Some(*old.as_bytes())) {
+            run.source = Some(*new.as_bytes());
         }
     }
 
     fn join_equal_runs(&mut self) {
         self.0.dedup_by(|later, earlier| {
-            let is_equal = (later.1, later.2) == (earlier.1, earlier.2);
+            let is_equal = later.status == earlier.status && later.source == earlier.source;
             if is_equal {
-                earlier.0 = later.0;
+                earlier.end = later.end;
             }
             is_equal
         });
@@ -161,22 +193,21 @@ impl Presence {
     /// Shortens a full list, at the expense of its older half. It joins two runs that differ only in their source, or
     /// else drops a run of less than five minutes, or else forgets the oldest run.
     fn drop_detail(&mut self) {
-        // Removing a run gives its time to the next one, which then has its index. Fields 0, 1 and 2 are a run's end,
-        // status and source.
+        // Removing a run gives its time to the next one, which then has its index.
         let mut older = 1..RUNS_MAX / 2;
-        if let Some(index) = older.clone().find(|index| self.0[*index].1 == self.0[index + 1].1) {
-            let (.., source) = self.0.remove(index);
-            self.0[index].2 = self.0[index].2.or(source);
+        if let Some(index) = older.clone().find(|index| self.0[*index].status == self.0[index + 1].status) {
+            let removed = self.0.remove(index);
+            self.0[index].source = self.0[index].source.or(removed.source);
         } else if let Some(index) = older.find(|index| length(&self.run(*index).steps) < STEPS_PER_CELL) {
             let is_negligible =
                 length(&self.run(index).steps) * NEGLIGIBLE_RUN_RATIO <= length(&self.run(index + 1).steps);
             self.0.remove(index);
             if !is_negligible {
-                self.0[index] = (self.0[index].0, Status::Unknown, None);
+                self.0[index] = StoredRun::unknown_until(self.0[index].end);
             }
         } else {
             self.0.remove(0);
-            self.0[0] = (self.0[0].0, Status::Unknown, None);
+            self.0[0] = StoredRun::unknown_until(self.0[0].end);
         }
         self.join_equal_runs();
     }
