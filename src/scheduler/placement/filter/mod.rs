@@ -265,18 +265,15 @@ impl Expression {
 
     fn evaluate(&self, host: &HostView) -> Option<bool> {
         match self {
-            Self::All(parts) => combine_three_valued_logic(parts.iter().map(|part| part.evaluate(host)), false),
-            Self::Any(parts) => combine_three_valued_logic(parts.iter().map(|part| part.evaluate(host)), true),
+            Self::All(parts) => all_true(parts.iter().map(|part| part.evaluate(host))),
+            Self::Any(parts) => any_true(parts.iter().map(|part| part.evaluate(host))),
             Self::Not(part) => part.evaluate(host).map(|is_true| !is_true),
             Self::Truthy(name) => name.resolve(host).is_truthy(),
             Self::Has(name) => Some(name.resolve(host).is_known()),
             Self::Compare(name, comparison, literal) => name.resolve(host).compare(*comparison, literal),
             Self::In(name, literals) => {
                 let host_value = name.resolve(host);
-                combine_three_valued_logic(
-                    literals.iter().map(|literal| host_value.compare(Comparison::Equal, literal)),
-                    true,
-                )
+                any_true(literals.iter().map(|literal| host_value.compare(Comparison::Equal, literal)))
             }
             Self::Gpus(request) => request.is_satisfiable_on(host),
         }
@@ -317,17 +314,23 @@ impl Expression {
     }
 }
 
-/// Three-valued AND, or OR if `short_circuit_value` is true. One operand with that value settles the result.
-fn combine_three_valued_logic(parts: impl Iterator<Item = Option<bool>>, short_circuit_value: bool) -> Option<bool> {
-    let mut result = Some(!short_circuit_value);
+/// Three-valued OR: true if a part is true, and otherwise unknown if a part is unknown.
+fn any_true(parts: impl Iterator<Item = Option<bool>>) -> Option<bool> {
+    let mut result = Some(false);
     for part in parts {
         match part {
-            Some(is_true) if is_true == short_circuit_value => return part,
-            Some(_) => {}
+            Some(true) => return part,
+            Some(false) => {}
             None => result = None,
         }
     }
     result
+}
+
+/// Three-valued AND: false if a part is false, and otherwise unknown if a part is unknown.
+fn all_true(parts: impl Iterator<Item = Option<bool>>) -> Option<bool> {
+    let is_any_false = any_true(parts.map(|part| part.map(|is_true| !is_true)))?;
+    Some(!is_any_false)
 }
 
 impl Identifier {

@@ -106,11 +106,9 @@ impl HostValue {
             (Self::Flag(flag), Operand::Flag(expected)) => Some(flag == expected),
             (Self::Number(number, _), Operand::Number(other)) => Some(compare_numbers(comparison, *number, *other)),
             (Self::Unknown | Self::Absent | Self::Flag(_) | Self::Number(..), _) => None,
-            // `true` selects OR: one matching text suffices.
-            (Self::Texts(texts) | Self::Aliases(texts), _) => super::combine_three_valued_logic(
-                texts.iter().map(|text| compare_text(text, comparison, literal)),
-                true,
-            ),
+            (Self::Texts(texts) | Self::Aliases(texts), _) => {
+                super::any_true(texts.iter().map(|text| compare_text(text, comparison, literal)))
+            }
             (Self::Fact(text), _) => compare_as_quantities(text, comparison, &literal.text)
                 .or_else(|| compare_text(text, comparison, literal)),
         }
