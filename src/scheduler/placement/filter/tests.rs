@@ -109,6 +109,18 @@ fn unreported_values_evaluate_to_unknown() {
 }
 
 #[test]
+fn label_with_value_zero_is_false() {
+    let labels = ["ssd=0", "nvme=2", "floor=-1", "room=0B"].map(|label| label.parse().unwrap());
+    let host = HostView { labels: labels.to_vec(), ..host() };
+    let evaluate = |text: &str| text.parse::<Filter>().unwrap().evaluate(&host);
+
+    assert_eq!(evaluate("ssd"), Some(false));
+    for text in ["!ssd", "has(ssd)", "ssd == 0", "nvme", "floor", "room"] {
+        assert_eq!(evaluate(text), Some(true), "{text}");
+    }
+}
+
+#[test]
 fn filter_is_displayed_fully_parenthesised() {
     for (text, expected) in [
         ("a or b and not c", "(a || (b && !c))"),

@@ -75,7 +75,7 @@ impl HostValue {
     }
 
     /// Evaluates a name that is used without a comparison. A zero or empty field is false, and so is a missing label. A
-    /// label or fact is false if it says `false`, `no` or `off`, and a fact also if its number is not positive.
+    /// label or fact is false if it says `false`, `no`, `off` or `0`, and a fact also if its number is negative.
     pub fn is_truthy(&self) -> Option<bool> {
         match self {
             Self::Unknown => None,
@@ -83,7 +83,11 @@ impl HostValue {
             Self::Flag(flag) => Some(*flag),
             Self::Number(number, _) => Some(*number > 0.0),
             Self::Texts(texts) => Some(texts.iter().any(|text| !text.is_empty())),
-            Self::Aliases(texts) => Some(texts.iter().any(|text| parse::parse_boolean(text) != Some(false))),
+            Self::Aliases(texts) => {
+                let is_false =
+                    |text: &String| parse::parse_boolean(text) == Some(false) || parse::number(text) == Some(0.0);
+                Some(!texts.iter().all(is_false))
+            }
             Self::Fact(text) => {
                 parse::parse_boolean(text).or(Some(parse_number_with_any_unit(text).is_none_or(|number| number > 0.0)))
             }
