@@ -11,6 +11,14 @@ use crate::model::HostView;
 
 const FACT_NUMBER: u32 = 21;
 
+const REPORTS_PRESSURE: u8 = 1 << 0;
+const REPORTS_USERS: u8 = 1 << 1;
+const REBOOT_IS_KNOWN: u8 = 1 << 2;
+const NEEDS_REBOOT: u8 = 1 << 3;
+const THROTTLING_IS_KNOWN: u8 = 1 << 4;
+const IS_THROTTLED: u8 = 1 << 5;
+const HAS_NO_GPUS: u8 = 1 << 6;
+
 pub(super) const HOST_FLAGS_FACT: Fact = Fact::optional(
     FACT_NUMBER,
     FactKind::Metadata,
@@ -66,21 +74,19 @@ impl HostFlags {
     #[must_use]
     pub fn from_host(host: &HostView) -> Self {
         let Some([bits]) = host.further.get(FACT_NUMBER) else { return Self::default() };
-        let is_set = |bit: u8| bits & (1 << bit) != 0;
-        let decode_optional_flag = |bit: u8| is_set(bit).then(|| is_set(bit + 1));
+        let is_set = |bit: u8| bits & bit != 0;
         Self {
-            reports_pressure: is_set(0),
-            reports_users: is_set(1),
-            needs_reboot: decode_optional_flag(2),
-            is_throttled: decode_optional_flag(4),
-            has_no_gpus: is_set(6),
+            reports_pressure: is_set(REPORTS_PRESSURE),
+            reports_users: is_set(REPORTS_USERS),
+            needs_reboot: is_set(REBOOT_IS_KNOWN).then_some(is_set(NEEDS_REBOOT)),
+            is_throttled: is_set(THROTTLING_IS_KNOWN).then_some(is_set(IS_THROTTLED)),
+            has_no_gpus: is_set(HAS_NO_GPUS),
         }
     }
 
-    /// Clears `reports_users`, which is the bit with the value 2.
     pub(super) fn clear_reports_users_flag(facts: &mut HostFacts) {
         if let Some([bits]) = facts.metadata_facts.get(FACT_NUMBER) {
-            match bits & !2 {
+            match bits & !REPORTS_USERS {
                 0 => facts.metadata_facts.remove(FACT_NUMBER),
                 bits => facts.metadata_facts.put(FACT_NUMBER, &[bits]),
             }
@@ -89,12 +95,14 @@ impl HostFlags {
 
     /// Adds the flags to this host's facts if there are any to report.
     pub fn add_to_facts(self, facts: &mut HostFacts) {
-        let encode_optional_flag = |flag: Option<bool>| flag.map_or(0, |flag| 1 | u8::from(flag) << 1);
-        let bits = u8::from(self.reports_pressure)
-            | u8::from(self.reports_users) << 1
-            | encode_optional_flag(self.needs_reboot) << 2
-            | encode_optional_flag(self.is_throttled) << 4
-            | u8::from(self.has_no_gpus) << 6;
+        let bit_if = |is_set: bool, bit: u8| if is_set { bit } else { 0 };
+        let bits = bit_if(self.reports_pressure, REPORTS_PRESSURE)
+            | bit_if(self.reports_users, REPORTS_USERS)
+            | bit_if(self.needs_reboot.is_some(), REBOOT_IS_KNOWN)
+            | bit_if(self.needs_reboot == Some(true), NEEDS_REBOOT)
+            | bit_if(self.is_throttled.is_some(), THROTTLING_IS_KNOWN)
+            | bit_if(self.is_throttled == Some(true), IS_THROTTLED)
+            | bit_if(self.has_no_gpus, HAS_NO_GPUS);
         if bits > 0 {
             facts.metadata_facts.put(FACT_NUMBER, &[bits]);
         }
