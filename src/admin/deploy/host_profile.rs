@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use super::error::HostError;
 use super::protocol::{AgentReply, DeployedDaemon};
 use super::remote::RemoteReply;
+use crate::cli::render::versions::version_sort_key;
 use crate::config::ssh_hosts::parse_user;
 use crate::model::is_advertisable;
 use crate::os::net::{listeners, udp};
@@ -93,15 +94,6 @@ pub(crate) fn is_older_version(version: &str, reference: &str) -> bool {
     version_sort_key(version) < version_sort_key(reference)
 }
 
-/// A sort key in which a pre-release precedes its release (Semantic Versioning, item 11): the three numbers, whether it
-/// is a release, and the pre-release suffix.
-fn version_sort_key(version: &str) -> Option<([u64; 3], bool, &str)> {
-    let (numbers, suffix) = version.split_once('-').unwrap_or((version, ""));
-    let mut numbers = numbers.split('.').map(|number| number.parse().ok());
-    let components = [numbers.next()??, numbers.next()??, numbers.next()??];
-    Some((components, suffix.is_empty(), suffix))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -112,6 +104,7 @@ mod tests {
             ("1.9.0", "2.0.0"),
             ("2.0.0-dev", "2.0.0"),
             ("2.9.0", "2.10.0"),
+            ("2.9.0-rc.2", "2.9.0-rc.10"),
             ("2.0.0-dev", "2.0.1-dev"),
             ("", "2.0.0-dev"),
             ("two", "2.0.0-dev"),

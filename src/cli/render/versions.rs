@@ -34,7 +34,7 @@ pub fn group_by_version(hosts: &[&HostView]) -> Vec<VersionGroup> {
 }
 
 /// A sort key that approximates Semantic Versioning: parts compare numerically, and pre-releases sort first.
-fn version_sort_key(version: &str) -> (Vec<u64>, bool, Vec<(u64, String)>) {
+pub(crate) fn version_sort_key(version: &str) -> (Vec<u64>, bool, Vec<(u64, String)>) {
     let (numbers, pre_release) = version.split_once(['-', '~']).unwrap_or((version, ""));
     let number = |part: &str| part.parse().unwrap_or(0);
     let parts = pre_release.split('.').map(|part| (number(part), part.to_owned())).collect();
