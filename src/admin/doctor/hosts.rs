@@ -5,13 +5,11 @@ use std::collections::BTreeMap;
 
 use super::check::DoctorCheck;
 use super::input::{DoctorInput, RunningDaemon};
-use super::{NO_DAEMON_MESSAGE, OLD_DAEMON_MESSAGE, OLDER_VERSION_REJECT_REASON};
+use super::{NO_DAEMON_MESSAGE, OLD_DAEMON_MESSAGE, OLDER_VERSION_REJECT_REASON, abbreviated_list};
 use crate::cli::render::doctor::Finding;
+use crate::cli::render::units::format_host_count;
 use crate::cluster::session::RejectReason;
 use crate::model::{HostName, HostState, HostView, IntervalInUse, PeerFinding, Reachability, RejectCount};
-
-/// Items listed in a message; the rest are only counted.
-const LISTED_ITEMS_MAX: usize = 3;
 
 /// For this long after a restart, peers may still encrypt their datagrams for the previous daemon.
 const RESTART_GRACE_SECONDS: u64 = 10;
@@ -129,15 +127,6 @@ fn format_endpoint(host: &HostView) -> String {
     std::net::SocketAddr::new(host.address, host.port).to_string()
 }
 
-/// Lists the first few items and counts the rest.
-fn abbreviated_list(items: &[String]) -> String {
-    let listed_items = items.iter().take(LISTED_ITEMS_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
-    match items.len().saturating_sub(LISTED_ITEMS_MAX) {
-        0 => listed_items,
-        remaining => format!("{listed_items} and {remaining} more"),
-    }
-}
-
 pub(crate) fn check_mixed_versions(input: &DoctorInput) -> Finding {
     let Ok(running_daemon) = &input.running_daemon else { return DoctorCheck::MixedVersions.skip(NO_DAEMON_MESSAGE) };
     let own_version = env!("CARGO_PKG_VERSION");
@@ -222,10 +211,6 @@ fn evaluate_versions_and_intervals(hosts: &[HostView], intervals: &[IntervalInUs
         .first()
         .map_or(String::new(), |interval| format!(" and report every {} s", f64::from(interval.hundredths) / 100.0));
     DoctorCheck::MixedVersions.ok(format!("all hosts run {version}{interval}"))
-}
-
-fn format_host_count(hosts: usize) -> String {
-    if hosts == 1 { "1 host".to_owned() } else { format!("{hosts} hosts") }
 }
 
 #[cfg(test)]

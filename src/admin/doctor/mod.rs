@@ -35,6 +35,9 @@ const OLD_DAEMON_MESSAGE: &str = "the daemon is older than this peermon and does
 /// The reject reason for datagrams of wire version 1.
 const OLDER_VERSION_REJECT_REASON: &str = "older_version";
 
+/// Items listed in a message; the rest are only counted.
+const LISTED_ITEMS_MAX: usize = 3;
+
 /// The results of all checks.
 pub(crate) struct DoctorReport {
     /// The name that the daemon advertises, if one answered.
@@ -84,4 +87,12 @@ pub(crate) fn diagnose(
         .chain(libc::check_libc())
         .collect();
     Ok(DoctorReport { host: input.running_daemon.ok().map(|running_daemon| running_daemon.status.name), findings })
+}
+
+/// Lists the first few items and counts the rest.
+fn abbreviated_list(items: &[String]) -> String {
+    match items.len().saturating_sub(LISTED_ITEMS_MAX) {
+        0 => items.join(", "),
+        remaining => format!("{} and {remaining} more", items[..LISTED_ITEMS_MAX].join(", ")),
+    }
 }

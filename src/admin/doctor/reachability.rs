@@ -9,7 +9,7 @@ use std::path::Path;
 
 use super::check::DoctorCheck;
 use super::input::DoctorInput;
-use super::{NO_DAEMON_MESSAGE, OLD_DAEMON_MESSAGE, OLDER_VERSION_REJECT_REASON, firewall, hosts};
+use super::{NO_DAEMON_MESSAGE, OLD_DAEMON_MESSAGE, OLDER_VERSION_REJECT_REASON, abbreviated_list, firewall, hosts};
 use crate::cli::daemon_commands;
 use crate::cli::render::doctor::Finding;
 use crate::cli::render::units;
@@ -23,9 +23,6 @@ use crate::scheduler::placement::find_hosts_by_name;
 
 /// A new daemon normally discovers its peers well within this time.
 const JOIN_GRACE_SECONDS: u64 = 3;
-
-/// Hosts listed in a message; the rest are only counted.
-const LISTED_ITEMS_MAX: usize = 3;
 
 pub(crate) fn check_reachability(input: &DoctorInput) -> Finding {
     let Ok(running_daemon) = &input.running_daemon else { return DoctorCheck::Reachability.skip(NO_DAEMON_MESSAGE) };
@@ -50,7 +47,8 @@ fn evaluate_reachability(
     let port = status.port;
     let peers = &checkup.peers;
     let peers_with_reachability = |reach| peers.iter().filter(move |peer| peer.reach == reach);
-    let names = |reach| abbreviated_list(peers_with_reachability(reach).map(|peer| peer.name.to_string()).collect());
+    let names =
+        |reach| abbreviated_list(&peers_with_reachability(reach).map(|peer| peer.name.to_string()).collect::<Vec<_>>());
     let [reachable_count, responding_count, silent_peers] =
         [Reachability::Reaches, Reachability::OnlyAnswers, Reachability::Silent]
             .map(|reach| peers_with_reachability(reach).count());
@@ -284,10 +282,9 @@ fn evaluate_seeds(
         );
     }
 
-    let problems = abbreviated_list(
-        failing_seeds.iter().map(|seed| format!("{} {}", seed.machine, describe_seed_problem(seed, rejects))).collect(),
-    );
-    let message = format!("{summary}: {problems}");
+    let problems: Vec<String> =
+        failing_seeds.iter().map(|seed| format!("{} {}", seed.machine, describe_seed_problem(seed, rejects))).collect();
+    let message = format!("{summary}: {}", abbreviated_list(&problems));
     let mut fix = suggest_seed_fix(first, context);
     // If nothing has ever arrived, also suggest opening the local ports. If every host's firewall is closed, no host
     // gets the replies that would show that its own is closed.
@@ -396,13 +393,6 @@ fn suggest_seed_fix(seed: &SeedFinding, context: &SeedFixContext<'_>) -> String 
 fn host_part_of_address(seed_address: &str) -> &str {
     let host = seed_address.rsplit_once(':').map_or(seed_address, |(host, _)| host);
     host.trim_start_matches('[').trim_end_matches(']')
-}
-
-fn abbreviated_list(items: Vec<String>) -> String {
-    match items.len().saturating_sub(LISTED_ITEMS_MAX) {
-        0 => items.join(", "),
-        remaining => format!("{} and {remaining} more", items[..LISTED_ITEMS_MAX].join(", ")),
-    }
 }
 
 #[cfg(test)]

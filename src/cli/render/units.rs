@@ -5,6 +5,11 @@ pub fn format_hundredths(number: u64) -> String {
     format!("{}.{:02}", number / 100, number % 100)
 }
 
+/// `1 host`, `2 hosts`.
+pub(crate) fn format_host_count(count: usize) -> String {
+    if count == 1 { "1 host".to_owned() } else { format!("{count} hosts") }
+}
+
 /// Memory, from MiB: `512 MiB`, `5.9 GiB`, `128 GiB`, `1.5 TiB`.
 pub fn format_mib(mib: u32) -> String {
     format_bytes(u64::from(mib) << 20)

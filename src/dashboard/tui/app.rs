@@ -20,6 +20,7 @@ use crate::cli::exit::Failure;
 use crate::cli::host_query::HostQuery;
 use crate::cli::job_list::{JobListCache, OwnGpuCache};
 use crate::cli::local_consumers::LocalConsumers;
+use crate::cli::render::units::format_host_count;
 use crate::cli::render::{ColourStyle, consumers, history, host_details};
 use crate::cli::trends::{LoadTrendByHost, TrendCache};
 use crate::cli::{down_hosts, time};
@@ -107,7 +108,7 @@ pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interv
             EventLoopAction::Undrain(names) => app.run_subcommand("undrain", &names)?,
             EventLoopAction::Write(file, names) => {
                 app.screen.status_message = match atomic_file::replace(file.as_ref(), &(names.join("\n") + "\n")) {
-                    Ok(()) => format!("wrote {} to {file}", super::table::format_host_count(names.len())),
+                    Ok(()) => format!("wrote {} to {file}", format_host_count(names.len())),
                     Err(error) => format!("cannot write {file}: {error}"),
                 };
             }

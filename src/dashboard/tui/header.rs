@@ -9,9 +9,10 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::{LineGauge, Padding, Widget};
 
 use super::listing::Listing;
-use super::table::{format_host_count, format_totals};
+use super::table::format_totals;
 use super::theme::{BOLD, FAINT, GPU_COLOUR, GREEN, LOAD_COLOUR, MEMORY_COLOUR, NORMAL, Theme, frame, title};
 use crate::cli::attention;
+use crate::cli::render::units::format_host_count;
 use crate::cli::render::{gpus, units};
 use crate::facts::{GpuState, Severity};
 use crate::model::HostView;

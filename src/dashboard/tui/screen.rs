@@ -15,6 +15,7 @@ use super::listing::{Listing, SortKey, View};
 use super::pager::{Pager, scroll_delta, wrap_text};
 use super::table;
 use super::theme::{BOLD, FAINT, FRAME_SIZE, Theme, frame, title};
+use crate::cli::render::units::format_host_count;
 use crate::facts::Problem;
 use crate::model::{HostName, Timestamp};
 use crate::scheduler::placement::Filter;
@@ -466,7 +467,7 @@ impl Screen {
                 "Filter: {}  ({} of {})\n",
                 parts.join("; "),
                 matching.len(),
-                table::format_host_count(table.hosts.len())
+                format_host_count(table.hosts.len())
             ),
         }
     }

@@ -198,14 +198,10 @@ pub(crate) fn column_at(columns: &[(Column, Range<usize>)], x: usize) -> Option<
 }
 
 /// `1 host` or `2 hosts`.
-pub(super) fn format_host_count(count: usize) -> String {
-    format!("{count} host{}", if count == 1 { "" } else { "s" })
-}
-
 /// Counts the hosts at `indices` and sums the free resources of the available ones.
 pub(super) fn format_totals(listing: &Listing, indices: &[usize]) -> String {
     let hosts = indices.iter().map(|index| &listing.table.hosts[*index]);
-    let mut text = format_host_count(indices.len());
+    let mut text = units::format_host_count(indices.len());
     for state in ["down", "drained"] {
         let count = hosts.clone().filter(|host| search::state_label(host) == state).count();
         if count > 0 {
