@@ -15,6 +15,7 @@ use crate::cli::render::jobs::{self, DetachedJobDetails, JobRow};
 use crate::cli::time::format_rfc3339;
 use crate::facts::QueueState;
 use crate::jobs::detached::story;
+use crate::jobs::execution::usage::published::MemoryUse;
 use crate::jobs::lookup::select::{self, Scope, Selection};
 use crate::jobs::lookup::session::{JobSession, JobSnapshot};
 use crate::jobs::lookup::survey::Job;
@@ -34,97 +35,151 @@ pub fn run(args: &JobsArgs, console: &Console) -> Result<Exit, Failure> {
         return console.print(&completion_words(&session, kind)?).map(|()| Exit::Success);
     }
 
-    let mut selection = select_jobs(&session, args)?;
-    let rerun_ids = selection.snapshot.stored.iter().filter(|job| job.record.rerun_of().is_some());
-    let rerun_ids: BTreeSet<JobId> = rerun_ids.map(|job| job.record.id).collect();
-    let mut jobs = selection.survey(&session, &args.filter);
-    let Selection { snapshot, ids, explicit_ids, is_incomplete, .. } = selection;
-
-    if !args.host.is_empty() {
-        let add_expired_hosts = |table| down_hosts::with_expired_hosts(&session.settings, &session.daemon, table);
-        filters::retain_on_hosts(&mut jobs, &args.host, snapshot.table.clone().map(add_expired_hosts).as_ref())?;
-    }
-    filters::retain_of_users(&mut jobs, &args.user);
-    // Unless jobs are named, `--all` lists those that are unfinished or still have processes. The user's own list also
-    // has the detached jobs that ended recently.
-    if args.jobs.is_empty() {
-        jobs.retain(|job| {
-            if args.all {
-                job.is_cancellable()
-            } else {
-                job.stored.as_ref().is_none_or(|job| is_recent(&session.store, job))
-            }
-        });
-    }
-    // Fail with the record's error if a job that was given by id has an unusable record.
-    for (id, _) in snapshot.unusable_records.iter().filter(|(id, _)| explicit_ids.contains(id)) {
-        watch::require_record(&snapshot, *id, "state")?;
-    }
-
-    // Show the jobs in full, instead of as a table, if every selected job was given by its id.
-    let shows_details = !args.jobs.is_empty() && ids.iter().all(|id| explicit_ids.contains(id));
-    let mut memories = BTreeMap::new();
-    for job in jobs.iter_mut().filter(|job| shows_details && job.summary.state == JobState::Running) {
-        let details = live::fetch_details(&session, &snapshot, job);
-        job.note = job.note.take().or(details.note);
-        memories.extend(details.memory.map(|memory| (job.summary.id, memory)));
-    }
-
-    // A rerun's id is derived from that of the original job. For a job that was given by id, also look in the store, in
-    // case the snapshot lacks the rerun.
-    let has_been_rerun = |id: JobId| {
-        rerun_ids.contains(&rerun_id(id)) || explicit_ids.contains(&id) && session.store.read_rerun(id).is_some()
-    };
-    let details: Vec<Option<DetachedJobDetails>> =
-        jobs.iter().map(|job| record_details(&session.store, job, has_been_rerun(job.summary.id))).collect();
-    let available_memory_mib =
-        snapshot.table.as_ref().and_then(|table| QueueState::most_available_memory_mib(&table.hosts));
-    let domain = snapshot.common_domain();
-    let rows: Vec<JobRow> = jobs
-        .iter()
-        .zip(&details)
-        .map(|(job, record)| JobRow {
-            summary: &job.summary,
-            record: record.as_ref(),
-            note: job.note.as_deref(),
-            available_memory_mib,
-            total_memory_bytes: memories.get(&job.summary.id).map(|memory| memory.current_bytes),
-            peak_total_memory_bytes: match job.end() {
-                Some(end) => end.usage.and_then(|usage| usage.peak_total_memory_bytes),
-                None => memories.get(&job.summary.id).map(|memory| memory.peak_bytes),
-            },
-            domain: if shows_details { CommonDomain::default() } else { domain },
-        })
-        .collect();
-
-    console.print(&format_rows(&session, &snapshot, &rows, args, shows_details))?;
-    // Record that the user has seen these results. A list in a pipe does not count, because it may go to `watch` or
-    // cron.
-    if shows_details || console.is_terminal() && !args.json {
-        for stored in jobs.iter().filter(|job| job.end().is_some()).filter_map(|job| job.stored.as_ref()) {
-            session.store.mark_shown(&stored.record);
-        }
-    }
-
-    if rows.is_empty() && !args.json && snapshot.daemon_error.is_none() {
-        console.info(empty_list_message(args));
-    }
-    for notice in
-        jobs::notices(&snapshot.list, domain).into_iter().chain(AvoidedHosts::of_store(&session.store).warnings())
-    {
-        console.warn(notice);
-    }
+    let mut listing = Listing::survey(&session, args)?;
+    listing.apply_filters(&session, args)?;
+    listing.fetch_live_details(&session);
+    listing.print(&session, args)?;
+    listing.mark_shown(&session, args);
+    listing.print_notices(&session, args);
 
     session.resume_stalled_jobs();
-    deferred_cancel::resume(&session, &snapshot);
+    deferred_cancel::resume(&session, &listing.selection.snapshot);
+    listing.into_exit(args)
+}
 
-    match snapshot.daemon_error {
-        Some(failure) if !shows_details => {
-            let omitted_job_kinds = if args.all { "foreground jobs and other users' jobs" } else { "foreground jobs" };
-            Err(Failure { message: format!("{omitted_job_kinds} are not listed: {}", failure.message), ..failure })
+/// The selected jobs, and what is known about them.
+struct Listing {
+    selection: Selection,
+    jobs: Vec<Job>,
+    /// The reruns among the selected jobs, including those that a filter hides.
+    rerun_ids: BTreeSet<JobId>,
+    /// Whether the jobs are shown in full, instead of as a table. They are if every job was given by its id.
+    shows_details: bool,
+    /// The memory of running jobs, if they are shown in full.
+    memories: BTreeMap<JobId, MemoryUse>,
+}
+
+impl Listing {
+    /// Selects the jobs and finds out their states.
+    fn survey(session: &JobSession, args: &JobsArgs) -> Result<Self, Failure> {
+        let mut selection = select_jobs(session, args)?;
+        let reruns = selection.snapshot.stored.iter().filter(|job| job.record.rerun_of().is_some());
+        let rerun_ids = reruns.map(|job| job.record.id).collect();
+        let jobs = selection.survey(session, &args.filter);
+
+        let shows_details = !args.jobs.is_empty() && selection.ids.iter().all(|id| selection.explicit_ids.contains(id));
+        Ok(Self { selection, jobs, rerun_ids, shows_details, memories: BTreeMap::new() })
+    }
+
+    fn apply_filters(&mut self, session: &JobSession, args: &JobsArgs) -> Result<(), Failure> {
+        let Selection { snapshot, explicit_ids, .. } = &self.selection;
+        if !args.host.is_empty() {
+            let add_expired_hosts = |table| down_hosts::with_expired_hosts(&session.settings, &session.daemon, table);
+            let table = snapshot.table.clone().map(add_expired_hosts);
+            filters::retain_on_hosts(&mut self.jobs, &args.host, table.as_ref())?;
         }
-        _ if is_incomplete => Ok(Exit::Failed),
-        _ => Ok(Exit::Success),
+        filters::retain_of_users(&mut self.jobs, &args.user);
+
+        // Unless jobs are named, `--all` lists those that are unfinished or still have processes. The user's own list
+        // also has the detached jobs that ended recently.
+        if args.jobs.is_empty() {
+            self.jobs.retain(|job| {
+                if args.all {
+                    job.is_cancellable()
+                } else {
+                    job.stored.as_ref().is_none_or(|job| is_recent(&session.store, job))
+                }
+            });
+        }
+
+        // Fail with the record's error if a job that was given by id has an unusable record.
+        for (id, _) in snapshot.unusable_records.iter().filter(|(id, _)| explicit_ids.contains(id)) {
+            watch::require_record(snapshot, *id, "state")?;
+        }
+        Ok(())
+    }
+
+    /// Asks the hosts of running jobs for the details that no record has.
+    fn fetch_live_details(&mut self, session: &JobSession) {
+        if !self.shows_details {
+            return;
+        }
+        for job in self.jobs.iter_mut().filter(|job| job.summary.state == JobState::Running) {
+            let details = live::fetch_details(session, &self.selection.snapshot, job);
+            job.note = job.note.take().or(details.note);
+            self.memories.extend(details.memory.map(|memory| (job.summary.id, memory)));
+        }
+    }
+
+    /// A rerun's id is derived from that of the original job. For a job that was given by id, this also looks in the
+    /// store, in case the snapshot lacks the rerun.
+    fn has_been_rerun(&self, store: &JobStore, id: JobId) -> bool {
+        self.rerun_ids.contains(&rerun_id(id))
+            || self.selection.explicit_ids.contains(&id) && store.read_rerun(id).is_some()
+    }
+
+    fn print(&self, session: &JobSession, args: &JobsArgs) -> Result<(), Failure> {
+        let snapshot = &self.selection.snapshot;
+        let store = &session.store;
+        let details: Vec<Option<DetachedJobDetails>> = self
+            .jobs
+            .iter()
+            .map(|job| record_details(store, job, self.has_been_rerun(store, job.summary.id)))
+            .collect();
+        let available_memory_mib =
+            snapshot.table.as_ref().and_then(|table| QueueState::most_available_memory_mib(&table.hosts));
+        let domain = if self.shows_details { CommonDomain::default() } else { snapshot.common_domain() };
+
+        let mut rows = Vec::new();
+        for (job, record) in self.jobs.iter().zip(&details) {
+            let memory = self.memories.get(&job.summary.id);
+            rows.push(JobRow {
+                summary: &job.summary,
+                record: record.as_ref(),
+                note: job.note.as_deref(),
+                available_memory_mib,
+                total_memory_bytes: memory.map(|memory| memory.current_bytes),
+                peak_total_memory_bytes: match job.end() {
+                    Some(end) => end.usage.and_then(|usage| usage.peak_total_memory_bytes),
+                    None => memory.map(|memory| memory.peak_bytes),
+                },
+                domain,
+            });
+        }
+        session.console.print(&format_rows(session, snapshot, &rows, args, self.shows_details))
+    }
+
+    /// Records that the user has seen the results. A list in a pipe does not count, because it may go to `watch` or cron.
+    fn mark_shown(&self, session: &JobSession, args: &JobsArgs) {
+        if self.shows_details || session.console.is_terminal() && !args.json {
+            for stored in self.jobs.iter().filter(|job| job.end().is_some()).filter_map(|job| job.stored.as_ref()) {
+                session.store.mark_shown(&stored.record);
+            }
+        }
+    }
+
+    fn print_notices(&self, session: &JobSession, args: &JobsArgs) {
+        let snapshot = &self.selection.snapshot;
+        if self.jobs.is_empty() && !args.json && snapshot.daemon_error.is_none() {
+            session.console.info(empty_list_message(args));
+        }
+
+        let notices = jobs::notices(&snapshot.list, snapshot.common_domain());
+        for notice in notices.into_iter().chain(AvoidedHosts::of_store(&session.store).warnings()) {
+            session.console.warn(notice);
+        }
+    }
+
+    /// Fails if the list may lack jobs.
+    fn into_exit(self, args: &JobsArgs) -> Result<Exit, Failure> {
+        match self.selection.snapshot.daemon_error {
+            Some(failure) if !self.shows_details => {
+                let omitted = if args.all { "foreground jobs and other users' jobs" } else { "foreground jobs" };
+                Err(Failure { message: format!("{omitted} are not listed: {}", failure.message), ..failure })
+            }
+            _ if self.selection.is_incomplete => Ok(Exit::Failed),
+            _ => Ok(Exit::Success),
+        }
     }
 }
 
