@@ -208,7 +208,7 @@ fn empty_list_message(args: &JobsArgs) -> &'static str {
         _ if !args.host.is_empty() || !args.user.is_empty() => "no job matches the filters",
         (false, _) => NO_JOB_IN_STATE_MESSAGE,
         (true, true) => "no job is running or waiting",
-        (true, false) => "you have no jobs",
+        (true, false) => "you have no jobs from the last week",
     }
 }
 

@@ -1,12 +1,16 @@
 //! `peermon jobs`, `logs`, `cancel` and `wait`: on prepared records without a daemon, and on real jobs.
 
 use std::fs;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use peermon::model::job::JobList;
 use serde_json::{Value, json};
 
 use super::fixture::{Caller, Cluster, wait_until_ended};
 use crate::command::{Outcome, Sandbox, check_failure};
+use crate::fake_daemon::{Behavior, FakeDaemon, table};
+use crate::rows::host;
 use crate::support::kernel::{self, Feature};
 use crate::support::records::{Record, Records};
 use crate::support::wait::{ensure, eventually};
@@ -73,6 +77,17 @@ fn old_job_records_are_deleted_but_logs_are_kept() {
     assert_eq!(states(&run(&sandbox, "jobs --json")), json!([]));
     assert_eq!([hidden.0.exists(), expired.0.exists(), log.exists()], [true, false, true]);
     assert_eq!(run(&sandbox, "wait aaaaaaaa").code, Some(3));
+}
+
+#[test]
+fn empty_list_names_its_period() {
+    let (sandbox, records) = home();
+    backdate_end(&records.add("aaaaaaaa", "").start("node3").end("failed", Some(3), 21 * DAY), 21 * DAY);
+    let daemon =
+        FakeDaemon::with_behavior(Behavior::WithJobs(Arc::new((table(vec![host("node3")]), JobList::default()))));
+
+    let outcome = sandbox.run_against(&daemon, "jobs").expect_success();
+    assert!(outcome.stderr.contains("no jobs from the last week"), "{outcome:?}");
 }
 
 #[test]
