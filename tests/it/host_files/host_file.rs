@@ -124,7 +124,7 @@ fn full_disk_keeps_old_file() {
 
 #[test]
 fn read_only_directory_keeps_old_file() {
-    let Some((outcome, contents_after)) = run_on_private_tmpfs("mount -o remount,ro folder") else { return };
+    let Some((outcome, contents_after)) = run_on_private_tmpfs("mount -o remount,bind,ro folder") else { return };
     check_failure(&outcome, 1, "cannot write folder/hosts (Read-only file system", "choose a writable location");
     assert_eq!(contents_after, OLD_CONTENTS);
 }
