@@ -22,6 +22,9 @@ const RESEND_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// An answer that no client collected in this time is outdated. It exceeds the time between two rounds of a waiting
 /// client, so that a host on a slow link is heard in the next round.
+///
+/// A grant that awaits a holder is exempt. The host keeps it for [`JOB_START_TIMEOUT`], so a client with slower rounds
+/// would block resources that it never learns of.
 const ANSWER_LIFETIME: Duration = Duration::from_secs(3);
 
 /// The shorter lifetime of a refusal for an older client, which never collects the answers to the claims that only keep
@@ -72,6 +75,15 @@ enum ClaimState {
     Granted,
 }
 
+impl ForwardedClaim {
+    /// Whether the answer is a grant that a *holder*, the job's process on the target, takes over. The holder finds out
+    /// whether the grant is still valid.
+    fn is_awaiting_holder(&self) -> bool {
+        let is_grant = matches!(self.state, ClaimState::Answered(ClaimAnswer::Given(_), _) | ClaimState::Granted);
+        is_grant && expects_holder(self.outgoing.claim.request)
+    }
+}
+
 impl OutgoingClaim {
     /// Whether an answer to one claim also answers the other.
     fn is_same_request_as(&self, other: &Self) -> bool {
@@ -111,7 +123,9 @@ impl ClaimForwarder {
                 match tracked_claim.state {
                     ClaimState::Answered(ClaimAnswer::NotNow(_), _)
                         if is_old_client && age > OLD_CLIENT_REFUSAL_LIFETIME => {}
-                    ClaimState::Answered(answer, details) if age <= ANSWER_LIFETIME => {
+                    ClaimState::Answered(answer, details)
+                        if age <= ANSWER_LIFETIME || tracked_claim.is_awaiting_holder() =>
+                    {
                         let is_grant = matches!(answer, ClaimAnswer::Given(_));
                         tracked_claim.state =
                             if is_grant { ClaimState::Granted } else { ClaimState::Refused(answer, details) };
@@ -183,10 +197,10 @@ impl ClaimForwarder {
     /// Forgets old claims and repeats unacknowledged cancellations. The cancellation of a grant is repeated for as long
     /// as the grant can last, so that it arrives when a partition ends.
     pub fn tick(&mut self, now: Timestamp) {
-        self.claims.retain(|(_, request), tracked_claim| {
-            // A collected grant is remembered while its *holder*, the job's process on the target, may still arrive, so
-            // that it can be cancelled if the client dies first.
-            let is_awaiting_holder = tracked_claim.state == ClaimState::Granted && expects_holder(*request);
+        self.claims.retain(|_, tracked_claim| {
+            // A grant is remembered while its holder may still arrive, so that a slow client can collect it, and it can
+            // be cancelled if the client dies first.
+            let is_awaiting_holder = tracked_claim.is_awaiting_holder();
             let is_releasing_grant = tracked_claim.was_granted && tracked_claim.outgoing.claim.count == 0;
             let lifetime = if is_awaiting_holder || is_releasing_grant { JOB_START_TIMEOUT } else { CLAIM_LIFETIME };
             now.since(tracked_claim.sent_at) <= lifetime
@@ -307,6 +321,36 @@ pub(super) mod tests {
         assert_eq!(woken.claim(NOW, &outgoing, None), None);
         assert_eq!(refused(&outgoing, RETRY_SOON_BIT).claim(NOW, &outgoing, None), None);
         assert_eq!(refused(&plain(outgoing.claim), 0).claim(NOW, &plain(outgoing.claim), None), None);
+    }
+
+    /// What a client collects if it returns `pause` after its claim.
+    fn collect_after(pause: Duration, claim: Claim, answer: ClaimAnswer) -> Option<ClaimAnswer> {
+        let mut forwarder = ClaimForwarder::default();
+        forwarder.claim(NOW, &plain(claim), Some(9));
+        forwarder.receive_answer(HOST, claim.request, answer, NO_DETAILS);
+        forwarder.tick(NOW.after(pause));
+        forwarder.claim(NOW.after(pause), &plain(claim), Some(9)).map(|(answer, _)| answer)
+    }
+
+    #[test]
+    fn slow_client_collects_its_grant() {
+        let grant = ClaimAnswer::Given(1);
+        assert_eq!(collect_after(2 * ANSWER_LIFETIME, structured_claim(1), grant), Some(grant));
+        assert_eq!(collect_after(2 * CLAIM_LIFETIME, structured_claim(1), grant), Some(grant));
+        assert_eq!(collect_after(2 * JOB_START_TIMEOUT, structured_claim(1), grant), None);
+    }
+
+    #[test]
+    fn other_stale_answers_are_discarded() {
+        let listing = Claim { request: RequestId { expects_holder: false, waiter: 1, attempt: 0 }.encode(), ..CLAIM };
+        for (claim, answer) in [
+            (structured_claim(1), ClaimAnswer::NotNow(0)),
+            (structured_claim(1), ClaimAnswer::Open),
+            (listing, ClaimAnswer::Given(1)),
+            (CLAIM, ClaimAnswer::Given(1)),
+        ] {
+            assert_eq!(collect_after(2 * ANSWER_LIFETIME, claim, answer), None, "{claim:?} {answer:?}");
+        }
     }
 
     #[test]
