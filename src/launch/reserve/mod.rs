@@ -278,7 +278,9 @@ impl ReservationRequester {
 
     /// Whether `host` could serve the request once it is up and idle.
     pub fn could_ever_use(&self, query: &HostQuery, table: &HostTable, host: &HostView) -> bool {
-        self.could_run_job(query, table, host) && self.is_suitable(host) && is_name_allowed(query, host)
+        // A listing may be that of `peermon query`, which `[ssh] names` does not restrict.
+        let is_allowed = self.purpose == ReservationPurpose::Listing || is_name_allowed(query, host);
+        is_allowed && self.could_run_job(query, table, host) && self.is_suitable(host)
     }
 
     /// Whether the wait limit allows another round.
@@ -478,18 +480,17 @@ impl ReservationRequester {
         table: &HostTable,
         ranking: &Ranking<'_>,
     ) {
-        let could_match_later =
-            |host: &&HostView| self.has_requested_gpus(host) == Some(true) && self.is_suitable(host);
-        let mut hosts: Vec<_> = ranking.hosts_excluded_by_filters().filter(could_match_later).collect();
+        let mut hosts: Vec<_> = ranking.hosts_excluded_by_filters().collect();
         for (host, reason) in &ranking.excluded {
             let is_temporary = matches!(
                 reason,
                 ExclusionReason::Drained(_) | ExclusionReason::ConsoleInUse | ExclusionReason::Thrashing(_)
             );
-            if is_temporary && self.could_ever_use(query, table, host) {
+            if is_temporary {
                 hosts.push(*host);
             }
         }
+        hosts.retain(|host| self.could_ever_use(query, table, host));
 
         let shortlist = self.waiter.choose_hosts_to_queue_at(hosts.iter().map(|host| host.id).collect());
         for host in hosts.into_iter().filter(|host| shortlist.contains(&host.id)) {

@@ -11,6 +11,37 @@ fn memory_shortage_names_what_is_available() {
     cluster.hosts[0].wait_for("jobs", "not enough memory (at most 11.0 GiB available)");
 }
 
+/// Returns the first message of a job that waits for node1's busy GPU, after one that waits for `condition`.
+fn message_behind(cluster: &Cluster, condition: &str) -> String {
+    let running = cluster.spawn("run --gpu 1 --where name==node1", "echo started; cat");
+    running.first_line();
+    let earlier = cluster.spawn(&format!("run --gpu 1 --where {condition}"), "true");
+    earlier.wait_for_lines("stderr", "waiting", 1);
+
+    let later = cluster.spawn("run --gpu 1 --where name==node1", "true");
+    later.wait_for_lines("stderr", "queue position", 1).remove(0)
+}
+
+#[test]
+fn job_for_another_host_takes_no_place() {
+    let cluster = Cluster::start(&[1, 1]);
+    cluster.hosts[1].change_drain("drain node2 --reason repair");
+    cluster.hosts[0].wait_for("query --all --output csv --fields drain_reason", "repair");
+
+    let message = message_behind(&cluster, "name==node2");
+    assert!(message.contains("queue position 1 "), "{message}");
+}
+
+#[test]
+fn job_awaiting_low_load_keeps_its_place() {
+    let cluster = Cluster::start(&[1]);
+    cluster.hosts[0].write("proc/loadavg", "5.00 5.00 5.00 6/100 4242\n");
+    cluster.hosts[0].wait_for("query --all --output csv --fields load1", "5");
+
+    let message = message_behind(&cluster, "load1<1");
+    assert!(message.contains("queue position 2 "), "{message}");
+}
+
 #[test]
 fn unreserved_gpu_use_sets_nothing_aside() {
     let cluster = Cluster::start(&[2]);
