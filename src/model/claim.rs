@@ -75,8 +75,11 @@ pub struct ClaimDetails {
     pub time_limit_seconds: Option<u32>,
     /// When the job was submitted, by the submitting host's clock. It orders a user's requests.
     pub submitted_unix_micros: u64,
-    /// When the submitting host's queue first let the job send claims, by the same clock. It orders requests for
-    /// several hosts.
+    /// A time by the same clock. A non-interactive request for one host states its *date*, which orders users with
+    /// equal shares: the latest start of one of its user's earlier jobs, or else its submission.
+    ///
+    /// Any other request states when the submitting host's queue first let it send claims, which orders requests for
+    /// several hosts. Daemons up to 2.8.0 state that for every request.
     pub turn_unix_seconds: u64,
     /// The number of further requests that wait behind this one on the submitting host.
     pub followers: u32,
@@ -95,6 +98,11 @@ impl ClaimDetails {
     pub fn is_interactive(&self) -> bool {
         let wait_micros = self.turn_unix_seconds.saturating_mul(1_000_000).saturating_sub(self.submitted_unix_micros);
         wait_micros > INTERACTIVE_HEAD_START_MICROS / 2
+    }
+
+    /// Whether `turn_unix_seconds` is the request's date.
+    pub(crate) fn states_date(&self) -> bool {
+        self.hosts <= 1 && !self.is_interactive()
     }
 }
 

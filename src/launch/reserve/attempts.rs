@@ -13,6 +13,7 @@ use super::{GrantedReservation, HostSelectionRound, ReservationRequester};
 use crate::cli::exit::Failure;
 use crate::launch::launcher::{Destination, Launcher, SshConnection};
 use crate::launch::ssh::last_host;
+use crate::model::job::WaitReason;
 use crate::model::{HostView, NodeId};
 use crate::os::clock;
 use crate::scheduler::dispatch::start_policy::{NextStep, StartMode, StartPolicy};
@@ -200,6 +201,9 @@ impl Attempt<'_, '_> {
             };
             match self.probe(&[host]) {
                 Ok(connection) => {
+                    // Report the start first, because the other hosts are about to wake the user's next request, which
+                    // must then come after other users' requests.
+                    self.requester.update_wait_reason(self.round.client, WaitReason::Starting);
                     // Return any other grants, but stay in those hosts' queues, because the login may still fail.
                     self.requester.release_keeping_queue_position(self.round.client, |id| id != host.id);
                     return Ok(Connection { grant: Some(grant), ..connection });

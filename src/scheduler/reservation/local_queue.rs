@@ -111,6 +111,8 @@ struct Entry {
     is_avoiding_hosts: bool,
     position: QueuePosition,
     first_active_unix_seconds: Option<u64>,
+    /// When one of the user's earlier jobs last started while this one waited.
+    earlier_start_unix_seconds: Option<u64>,
     /// The number of sleeping jobs that this one represents, so that target hosts can count them as waiting.
     followers: u32,
 }
@@ -165,6 +167,9 @@ impl LocalQueue {
             entry.is_avoiding_hosts = status.is_avoiding_hosts;
             user.needs_rescheduling |= before != (entry.is_starting(), entry.is_avoiding_hosts);
         }
+        if status.reason == Some(WaitReason::Starting) {
+            user.record_start(time, key);
+        }
 
         user.select_active_jobs(time, &mut self.processes_to_wake);
         Ok(user.entries[&key].position)
@@ -210,7 +215,7 @@ impl LocalQueue {
         });
         let first_active_time = queued.and_then(|(_, entry)| entry.first_active_unix_seconds);
 
-        ClaimDetails {
+        let mut details = ClaimDetails {
             user,
             job: job.id,
             cpus: job.resources.cpus,
@@ -222,7 +227,13 @@ impl LocalQueue {
             turn_unix_seconds: first_active_time.unwrap_or(time.unix_micros / MICROS_PER_SECOND),
             followers: queued.map_or(0, |(_, entry)| entry.followers),
             intent,
+        };
+
+        if details.states_date() {
+            let earlier_start = queued.and_then(|(_, entry)| entry.earlier_start_unix_seconds);
+            details.turn_unix_seconds = earlier_start.unwrap_or(details.submitted_unix_micros / MICROS_PER_SECOND);
         }
+        details
     }
 
     /// Removes the jobs of dead processes, and passes over those of stopped ones.
@@ -292,6 +303,7 @@ impl UserQueue {
             is_avoiding_hosts: false,
             position: QueuePosition { has_turn: false, ahead: 0 },
             first_active_unix_seconds: None,
+            earlier_start_unix_seconds: None,
             followers: 0,
         });
 
@@ -302,6 +314,17 @@ impl UserQueue {
             self.needs_rescheduling = true;
         }
         key
+    }
+
+    /// Notes a job's start on the user's later jobs, which target hosts then serve after those of other users with an
+    /// equal share. A job without GPUs costs no GPU job its place.
+    fn record_start(&mut self, time: ClockReadings, key: (u64, JobId)) {
+        let has_gpus = self.entries[&key].request.resources.gpus > 0;
+        for (_, later) in self.entries.range_mut(key..).skip(1) {
+            if has_gpus || later.request.resources.gpus == 0 {
+                later.earlier_start_unix_seconds = Some(time.unix_micros / MICROS_PER_SECOND);
+            }
+        }
     }
 
     /// Gives a job the runner's submission time, if only other processes have registered the job.

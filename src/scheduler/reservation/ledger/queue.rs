@@ -1,5 +1,6 @@
 //! The requests that wait for this host's resources, and their order. The user with the lowest recent share of the host
-//! is served first, and each user's requests by age.
+//! is served first, and each user's requests by age. Among users with equal shares, the earliest *date* wins. A
+//! request's date is its submission, or the latest start of one of its user's earlier jobs, on any host.
 //!
 //! The command behind a request (its *waiter*) keeps the entry alive by asking again. Each such message is a *claim*.
 
@@ -42,6 +43,19 @@ pub(super) struct QueueEntry {
     pub charged_gpu_seconds: f64,
     /// How long it has asked for setting aside while there was nothing to set aside.
     pub set_aside_wait_time: Duration,
+}
+
+impl QueueEntry {
+    /// In Unix seconds.
+    fn date(&self) -> u64 {
+        self.request.date_unix_seconds.unwrap_or(self.submitted_unix_micros / 1_000_000)
+    }
+}
+
+/// The keys that order the requests of users with equal shares.
+struct Seniority {
+    age: (u64, u64),
+    date: u64,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -122,11 +136,7 @@ impl Queue {
     /// other lacks. That order is `multi_host_rank`. An earlier such request therefore moves up to just before a later
     /// one: if `M1` is earlier than `M2`, `[a, M2, b, M1]` becomes `[a, M1, M2, b]`.
     pub fn service_order(&self, usage: &UsageAccounts) -> Vec<usize> {
-        let mut fair_share_order: Vec<_> = (self.entries.iter().enumerate())
-            .filter(|(_, entry)| entry.is_active)
-            .map(|(index, entry)| (usage.share(&entry.request.user), self.seniority(entry), index))
-            .collect();
-        fair_share_order.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then((a.1, a.2).cmp(&(b.1, b.2))));
+        let fair_share_order = self.fair_share_order(usage);
 
         let rank = |index: usize| self.entries[index].request.multi_host_rank.map(|rank| (rank, index));
         let mut multi_host_ranks: Vec<_> = fair_share_order.iter().filter_map(|(.., index)| rank(*index)).collect();
@@ -146,16 +156,42 @@ impl Queue {
         order
     }
 
-    /// The key that orders requests by age, except that an interactive one comes just before its user's oldest. If that
-    /// oldest was submitted at 10, its key is `(10, MAX)`, and an interactive request from 50 gets `(10, 50)`.
-    fn seniority(&self, entry: &QueueEntry) -> (u64, u64) {
-        let submitted = entry.submitted_unix_micros;
-        if !entry.request.is_interactive {
-            return (submitted, u64::MAX);
+    /// The share, date and index of each active entry, ordered by share, then by date, and then by age.
+    ///
+    /// No request is dated before an older one of its user, so that each user's requests keep their order. If they
+    /// state 30, 20 and 40, as they may when they come from two hosts, they count as 30, 30 and 40.
+    fn fair_share_order(&self, usage: &UsageAccounts) -> Vec<(f64, u64, usize)> {
+        let mut age_order: Vec<_> = (self.entries.iter().enumerate())
+            .filter(|(_, entry)| entry.is_active)
+            .map(|(index, entry)| (self.seniority(entry), index))
+            .collect();
+        age_order.sort_unstable_by_key(|(seniority, index)| (seniority.age, *index));
+
+        let mut latest_dates = BTreeMap::new();
+        let mut order = Vec::new();
+        for (seniority, index) in age_order {
+            let user = &self.entries[index].request.user;
+            let date = latest_dates.entry(user).or_default();
+            *date = seniority.date.max(*date);
+            order.push((usage.share(user), *date, index));
         }
-        let own_entries =
-            self.entries.iter().filter(|other| other.is_active && other.request.user == entry.request.user);
-        (own_entries.map(|other| other.submitted_unix_micros).fold(submitted, u64::min), submitted)
+
+        order.sort_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1)));
+        order
+    }
+
+    /// An interactive request comes just before its user's oldest, and takes that user's earliest date. If the oldest
+    /// was submitted at 10, its `age` is `(10, MAX)`, and an interactive request from 50 gets `(10, 50)`.
+    fn seniority(&self, entry: &QueueEntry) -> Seniority {
+        let submitted = entry.submitted_unix_micros;
+        let mut seniority = Seniority { age: (submitted, u64::MAX), date: entry.date() };
+        if entry.request.is_interactive {
+            for own in self.entries.iter().filter(|other| other.is_active && other.request.user == entry.request.user) {
+                seniority.age = seniority.age.min((own.submitted_unix_micros, submitted));
+                seniority.date = seniority.date.min(own.date());
+            }
+        }
+        seniority
     }
 
     /// Evicts an entry if `user` or the whole queue is at its limit. Returns `None` if no room can be made.

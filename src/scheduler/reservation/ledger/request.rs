@@ -70,6 +70,8 @@ pub(super) struct Request {
     pub intent: ClaimIntent,
     pub time_limit_seconds: Option<u32>,
     pub submitted_unix_micros: Option<u64>,
+    /// The date that the claim states, which orders users with equal shares.
+    pub date_unix_seconds: Option<u64>,
     pub is_interactive: bool,
     /// For a request for several hosts: the key that orders such requests in the same way on every host. It holds the
     /// time at which the request was first allowed to send claims, the time of its submission, and its id.
@@ -91,6 +93,7 @@ impl Request {
             intent: ClaimIntent { set_aside: claim.waits && claim.count > 1, is_probe: false },
             time_limit_seconds: None,
             submitted_unix_micros: None,
+            date_unix_seconds: None,
             is_interactive: false,
             multi_host_rank: None,
             followers: 0,
@@ -121,6 +124,7 @@ impl Request {
             intent: details.intent,
             time_limit_seconds: details.time_limit_seconds,
             submitted_unix_micros: Some(details.submitted_unix_micros.saturating_add(head_start)),
+            date_unix_seconds: details.states_date().then_some(details.turn_unix_seconds),
             is_interactive: details.is_interactive(),
             multi_host_rank: (details.hosts > 1).then_some(rank),
             followers: details.followers,

@@ -1,5 +1,5 @@
 use super::*;
-use crate::model::job::Resources;
+use crate::model::job::{INTERACTIVE_HEAD_START_MICROS, Resources};
 
 const ADA: u32 = 1_000;
 
@@ -116,6 +116,65 @@ fn starting_a_detached_job_activates_next_request() {
     assert_eq!(queue.turns(at(0), runner), [1, 2, 3, 4].map(JobId::from_random));
     let first = queue.waiting_jobs(at(5).now).next().unwrap();
     assert_eq!((first.reason, first.pid, first.age_seconds), (Some(WaitReason::Starting), Some(99), 5));
+}
+
+/// Reports `job` in second `now`, as submitted at `submitted`. Its id is that of its process.
+fn report_at(queue: &mut LocalQueue, now: u64, job: &JobRequest, submitted: u64, reason: Option<WaitReason>) {
+    let status = WaitStatus { submitted_unix_micros: submitted, reason, is_avoiding_hosts: false };
+    queue.report_waiting(at(now), process(job.id.as_u64() as u32), job.clone(), status).unwrap();
+}
+
+/// The second that the job's claims state in `turn_unix_seconds`.
+fn stated_second(queue: &LocalQueue, job: &JobRequest) -> u64 {
+    let details = queue.claim_details(at(99), ADA, String::new(), job, ClaimIntent::default());
+    details.turn_unix_seconds - at(0).unix_micros / MICROS_PER_SECOND
+}
+
+/// Job N was submitted in second N, and all were registered in second 10.
+fn queue_of(jobs: &[JobRequest]) -> LocalQueue {
+    let mut queue = LocalQueue::default();
+    for job in jobs {
+        report_at(&mut queue, 10, job, at(job.id.as_u64()).unix_micros, None);
+    }
+    queue
+}
+
+#[test]
+fn start_dates_only_later_jobs() {
+    let jobs = [1, 2, 3, 4, 5].map(|number| job(number, 0));
+    let mut queue = queue_of(&jobs);
+    report_at(&mut queue, 20, &jobs[1], 0, Some(WaitReason::Starting));
+    assert_eq!(jobs.map(|job| stated_second(&queue, &job)), [1, 2, 20, 20, 20]);
+}
+
+#[test]
+fn cancellation_dates_no_job() {
+    let jobs = [1, 2, 3, 4].map(|number| job(number, 0));
+    let mut queue = queue_of(&jobs);
+    report_at(&mut queue, 20, &jobs[0], 0, None);
+    queue.dequeue(at(20), process(1), &[jobs[0].id]);
+    assert_eq!([1, 2, 3].map(|index| stated_second(&queue, &jobs[index])), [2, 3, 4]);
+}
+
+#[test]
+fn cpu_job_dates_no_gpu_job() {
+    let cpu_job = |number| JobRequest { resources: Resources { cpus: 1, ..Resources::default() }, ..job(number, 1) };
+    let jobs = [cpu_job(1), job(2, 0), cpu_job(3)];
+    let mut queue = queue_of(&jobs);
+    report_at(&mut queue, 20, &jobs[0], 0, Some(WaitReason::Starting));
+    assert_eq!(jobs.map(|job| stated_second(&queue, &job)), [1, 2, 20]);
+}
+
+#[test]
+fn other_claims_state_their_first_turn() {
+    let (first, shell) = (job(1, 0), job(2, 0));
+    let ranks = JobRequest { hosts: 2, ..job(3, 1) };
+    let mut queue = queue_of(std::slice::from_ref(&ranks));
+    report_at(&mut queue, 10, &first, at(1).unix_micros - INTERACTIVE_HEAD_START_MICROS, None);
+    report_at(&mut queue, 10, &shell, at(2).unix_micros - INTERACTIVE_HEAD_START_MICROS, None);
+
+    report_at(&mut queue, 20, &first, 0, Some(WaitReason::Starting));
+    assert_eq!([shell, ranks].map(|job| stated_second(&queue, &job)), [10, 10]);
 }
 
 #[test]

@@ -21,6 +21,48 @@ fn requests_of_one_user_are_served_oldest_first() {
     assert!(!newer.start(&mut ledger, 3) && older.start(&mut ledger, 3));
 }
 
+/// A job that was submitted in second `submitted`, and states `turn` in `turn_unix_seconds`.
+fn dated(user: &str, submitted: u32, turn: u64) -> TestJob {
+    job(user, submitted, 1).with(|details| {
+        details.submitted_unix_micros = (1_800_000_000 + u64::from(submitted)) * 1_000_000;
+        details.turn_unix_seconds = 1_800_000_000 + turn;
+    })
+}
+
+/// Queues the jobs in reverse at a host on which only Ada has a share.
+#[track_caller]
+fn assert_served_in_order(jobs: &[TestJob]) {
+    let mut ledger = full_ledger();
+    assert!(jobs.iter().rev().all(|job| !job.start(&mut ledger, 1)));
+    let answers: Vec<_> = jobs.iter().map(|job| job.ask(&mut ledger, 2).0).collect();
+    assert_eq!(answers, (0..jobs.len() as u32).map(NotNow).collect::<Vec<_>>());
+}
+
+#[test]
+fn dates_break_ties_of_share() {
+    assert_served_in_order(&[dated("cat", 20, 20), dated("bob", 11, 30), dated("dan", 12, 30), dated("ada", 10, 10)]);
+}
+
+#[test]
+fn dates_keep_each_users_order() {
+    assert_served_in_order(&[dated("cat", 25, 25), dated("bob", 10, 30), dated("bob", 20, 20), dated("bob", 21, 40)]);
+}
+
+#[test]
+fn interactive_request_takes_its_users_date() {
+    let shell = dated("bob", 50, 50)
+        .with(|details| details.submitted_unix_micros -= crate::model::job::INTERACTIVE_HEAD_START_MICROS);
+    assert_served_in_order(&[dated("cat", 20, 20), shell, dated("bob", 10, 30), dated("dan", 40, 40)]);
+}
+
+#[test]
+fn dates_keep_multi_host_order() {
+    let ranks = |user, submitted, turn| dated(user, submitted, turn).with(|details| details.hosts = 2);
+    // Bob's single job dates his ranks at 60, but they had their turn before Cat's, which are dated by submission.
+    let jobs = [ranks("bob", 11, 11), ranks("cat", 20, 50), dated("dan", 30, 30), dated("bob", 10, 60)];
+    assert_served_in_order(&jobs);
+}
+
 #[test]
 fn fair_share_usage_has_one_day_half_life() {
     let mut ledger = full_ledger();
