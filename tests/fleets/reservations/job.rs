@@ -262,11 +262,8 @@ impl Job {
 
     fn log_in(&mut self, lab: &mut Lab) -> Duration {
         let granting: Vec<usize> = self.holds.iter().map(|(host, _)| *host).collect();
+        self.report_waiting(lab, Some(WaitReason::Starting));
         self.release_keeping_position(lab, |host| !granting.contains(&host));
-        if lab.scenario.is_night {
-            // The runner keeps the job registered.
-            self.report_waiting(lab, Some(WaitReason::Starting));
-        }
         let time = lab.queue_time();
         lab.with_daemon(self.origin, |daemon| {
             daemon.queue.dequeue(time, self.queue_client(), &[self.submission.request.id])
@@ -381,9 +378,15 @@ impl Job {
         let has_intent = lab.scenario.policy != Policy::NoSettingAside;
         let intent = if has_intent { self.waiter.intent(node(host)) } else { ClaimIntent::default() };
         let time = lab.queue_time();
+        let omits_date = lab.scenario.policy == Policy::NoDates;
         lab.with_daemon(self.origin, |daemon| {
             let details = (!self.submission.stream.is_older).then(|| {
-                daemon.queue.claim_details(time, self.uid, self.user_name(), &self.submission.request, intent)
+                let mut details =
+                    daemon.queue.claim_details(time, self.uid, self.user_name(), &self.submission.request, intent);
+                if omits_date {
+                    details.turn_unix_seconds = details.submitted_unix_micros / 1_000_000;
+                }
+                details
             });
             let outgoing = OutgoingClaim { host: node(host), claim, details };
             daemon.forward_claim(time.now, node(self.origin), &outgoing, Some(self.number))

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::checks::Check;
 use super::lab::Lab;
 use super::nights::{
-    SECOND, assert_caught, assert_nights_pass, assert_seeds_pass, night, random_night_with_retries, run_checked, seeds,
-    sweep,
+    SECOND, assert_caught, assert_nights_pass, assert_seeds_pass, first_waits_of_class, night,
+    random_night_with_retries, run_checked, seeds, sweep,
 };
 use super::scenario::{HOUR, Length, MINUTE, Policy, Scenario, Stream};
 
@@ -53,6 +53,19 @@ fn fed_sweep_loses_bounded_number_of_jobs() {
             seeds("1").into_iter().map(|seed| Lab::run(&scenario, seed).streams[0].failures).collect();
         println!("-j{slots}, broken after {broken_since:?}: {failures:?} failures");
         assert!(failures.iter().all(|count| *count <= failures_max));
+    }
+}
+
+/// Prints the figures in docs/internals/dispatch.md.
+#[test]
+fn dates_halve_wait_for_first_job() {
+    for seed in seeds("1") {
+        let [with_dates, without_dates] = [Policy::Complete, Policy::NoDates].map(|policy| {
+            let waits = first_waits_of_class(24, policy, seed);
+            (waits.iter().sum::<Duration>() / 24, waits.into_iter().max().unwrap())
+        });
+        println!("seed {seed}: mean and longest wait {with_dates:.0?} with dates, {without_dates:.0?} without");
+        assert!(with_dates.0 <= without_dates.0 / 2 && with_dates.1 <= without_dates.1 / 2);
     }
 }
 

@@ -216,6 +216,32 @@ fn other_program_is_no_evidence() {
     }
 }
 
+/// Four desktops have one GPU each. While they are busy, one student after another submits four jobs of 50 to 70
+/// minutes. Returns how long each student waits for the first.
+pub fn first_waits_of_class(students: u32, policy: Policy, seed: u64) -> Vec<Duration> {
+    let length = Length::Between(50 * MINUTE, 70 * MINUTE);
+    let jobs_of = |user| Stream { length, ..sweep(user, 2 * MINUTE + user * 2 * SECOND, 4, HOUR) };
+    let mut streams = vec![sweep(0, MINUTE, 4, 10 * MINUTE)];
+    streams.extend((1..=students).map(jobs_of));
+
+    let outcome = Lab::run(&Scenario { policy, ..night(4, 1, streams) }, seed);
+    assert!(outcome.violations.is_empty(), "seed {seed}: {:?}", outcome.violations);
+    outcome.streams[1..].iter().map(|stream| stream.waits[0]).collect()
+}
+
+#[test]
+fn four_gpus_go_to_four_students() {
+    let served_at_once =
+        |policy| first_waits_of_class(4, policy, 1).into_iter().filter(|wait| *wait < 10 * MINUTE).count();
+    assert_eq!([Policy::Complete, Policy::NoDates].map(served_at_once), [4, 1]);
+}
+
+#[test]
+fn lone_user_gets_every_gpu() {
+    let outcome = run_checked(&night(4, 1, vec![sweep(1, MINUTE, 4, HOUR)]));
+    assert!(outcome.streams[0].longest_wait() < MINUTE);
+}
+
 /// The night passes all checks as it is, and fails `checks` with the planted `fault`.
 #[track_caller]
 pub fn assert_caught(scenario: Scenario, fault: Policy, checks: &[Check]) {

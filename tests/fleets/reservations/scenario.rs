@@ -59,6 +59,8 @@ pub enum Policy {
     ArrivalOrder,
     /// Claims carry no intent.
     NoSettingAside,
+    /// Claims are dated by their submission, although an earlier job of their user has started since.
+    NoDates,
     /// Similar jobs never seem to do better elsewhere.
     NoEvidence,
     /// They always do.
