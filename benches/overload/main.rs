@@ -14,7 +14,6 @@ mod forged;
 #[allow(dead_code, unused_imports, reason = "shared with the tests")]
 #[path = "../../tests/world/lab/harness/mod.rs"]
 mod harness;
-#[path = "../shared/plaintexts.rs"]
 mod plaintexts;
 #[allow(dead_code, reason = "shared with the gossip benchmark")]
 #[path = "../gossip/rows.rs"]

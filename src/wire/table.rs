@@ -1,5 +1,5 @@
 //! Encodes the host table for clients. Many clients poll it every second, so it avoids serde, which takes several times
-//! as long (`cargo bench --bench wire`).
+//! as long.
 
 use crate::model::{BlockedOperation, HostState, HostView, LABELS_MAX, NETWORK_ADDRESSES_MAX, OptionalFacts};
 

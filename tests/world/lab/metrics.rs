@@ -126,7 +126,7 @@ fn sampling_stays_within_its_system_call_budget() {
         let thread = text.lines().find(|line| line.contains("/proc/loadavg")).unwrap().split(' ').next();
         let is_sampling =
             |line: &&str| line.split(' ').next() == thread || line.contains("/loadavg") || line.contains("/meminfo");
-        // The search for consumers is not periodic sampling. It has its own thread, and benches/consumers has its budget.
+        // The search for consumers is not periodic sampling, and has its own thread.
         let scanner = text.lines().find(|line| line.contains("\"/proc\",") && line.contains("O_DIRECTORY"));
         let scanner = scanner.and_then(|line| line.split(' ').next());
         let calls: Vec<&str> = text
