@@ -1,21 +1,18 @@
-//! Checks the gossip protocol against its targets in virtual time, using the real codec and sessions. Also compares it
-//! with a model of the original PeerMon and with the minimum traffic N r / T (N hosts, report size r, interval T).
+//! Checks the gossip protocol against its targets in virtual time, using the real codec and sessions.
+//! N is the number of hosts, and T the reporting interval.
 //!
-//!     cargo bench --bench gossip                     everything, about two hours
+//!     cargo bench --bench gossip                     everything, up to two hours
 //!     cargo bench --bench gossip -- --quick          small samples, under three minutes
 //!     cargo bench --bench gossip -- --rows crash     only parts whose name contains a word
 //!
 //! Exits 1 if a limit is exceeded.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_macros, reason = "a benchmark")]
 
-mod compare;
 mod events;
 #[allow(dead_code, reason = "shared with the tests")]
 #[path = "../../tests/fleets/fleet_ext.rs"]
 mod fleet_ext;
 mod network_load;
-#[path = "../../tests/fleets/original_model.rs"]
-mod original_model;
 #[allow(dead_code, reason = "shared with the tests")]
 #[path = "../../tests/fleets/rng.rs"]
 mod rng;
@@ -29,7 +26,6 @@ use std::process::ExitCode;
 use rows::Part;
 
 const PARTS: &[Part] = &[
-    ("compare", compare::compare_designs),
     ("quiet", steady_state::traffic_and_age),
     ("authentic", steady_state::authentication_cost),
     ("looks", steady_state::availability_under_loss),

@@ -20,10 +20,18 @@ pub fn traffic_and_age(report: &mut Report, effort: Effort) {
         report.row(&format!("mean age in T, {case}"), Some(mean.0), Some(mean.1), survey.mean_age());
         report.row(&format!("p99 age in T, {case}"), Some(p99.0), Some(p99.1), survey.age_percentile(99.0));
     }
+
+    if effort == Effort::Full {
+        let (survey, rate) = measure_steady_state(2_000, 20.0, 0, 2);
+        let case = "N=2000, T=20 s, 0 % loss";
+        report.row(&format!("bytes per host and second, {case}"), None, None, rate);
+        report.row(&format!("mean age in T, {case}"), None, None, survey.mean_age());
+        report.row(&format!("p99 age in T, {case}"), None, None, survey.age_percentile(99.0));
+    }
 }
 
 /// Runs a converged fleet for `rounds` intervals. Returns a survey of its tables and the bytes per host and second.
-pub fn measure_steady_state(hosts: usize, interval: f64, loss: u32, rounds: u32) -> (HostTableStatistics, f64) {
+fn measure_steady_state(hosts: usize, interval: f64, loss: u32, rounds: u32) -> (HostTableStatistics, f64) {
     let mut fleet = converged_fleet(hosts as u64, hosts, interval, loss);
     let before = fleet.total_traffic();
     let survey = fleet.survey(seconds(interval) * rounds, seconds(interval / 4.0));
@@ -143,7 +151,7 @@ pub fn ten_thousand_hosts(report: &mut Report, effort: Effort) {
 }
 
 /// Like [`measure_steady_state`], but only `full_hosts` hosts are fully simulated; the rest are stand-ins that generate traffic.
-pub fn measure_with_stand_ins(full_hosts: usize, hosts: usize, bits: u8, interval: f64) -> (HostTableStatistics, f64) {
+fn measure_with_stand_ins(full_hosts: usize, hosts: usize, bits: u8, interval: f64) -> (HostTableStatistics, f64) {
     let mut crowd = HybridFleet::new(10, full_hosts, hosts - full_hosts, seconds(interval), bits);
     crowd.run(seconds(2.0 * interval));
     let before = crowd.traffic();

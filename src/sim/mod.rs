@@ -34,7 +34,7 @@ mod hybrid_fleet;
 mod measure;
 mod neighbours;
 mod network;
-pub mod original;
+mod original;
 pub mod plot;
 mod rivals;
 mod scenario;

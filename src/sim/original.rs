@@ -8,17 +8,8 @@
 use crate::model::SeededRng;
 
 /// The number of peers that receive each table, and an entry's lifetime in rounds.
-pub const FANOUT: usize = 3;
-pub const ENTRY_LIFETIME_ROUNDS: u32 = 10;
-
-/// How the three hosts are chosen.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PeerSelection {
-    /// Any three known hosts.
-    Random,
-    /// The most recently discovered host that was never sent to, the host heard of longest ago, and a random one.
-    Heuristic,
-}
+const FANOUT: usize = 3;
+const ENTRY_LIFETIME_ROUNDS: u32 = 10;
 
 /// A host's table: when the newest report of each host was made, in T; negative infinity for none.
 #[derive(Clone, Debug)]
@@ -76,12 +67,8 @@ impl ReportTimeTable {
         });
     }
 
-    pub fn choose_gossip_targets(
-        &self,
-        local_index: usize,
-        selection: PeerSelection,
-        rng: &mut SeededRng,
-    ) -> Vec<usize> {
+    /// Chooses the most recently discovered host that was never sent to, the host heard of longest ago, and a random one.
+    pub fn choose_gossip_targets(&self, local_index: usize, rng: &mut SeededRng) -> Vec<usize> {
         let mut peers = Vec::with_capacity(FANOUT);
         let add_peer = |peers: &mut Vec<usize>, id: Option<u32>| {
             if let Some(id) = id.map(|id| id as usize).filter(|id| *id != local_index && !peers.contains(id)) {
@@ -89,13 +76,11 @@ impl ReportTimeTable {
             }
         };
 
-        if selection == PeerSelection::Heuristic {
-            let others = || self.known_host_ids.iter().copied().filter(|id| *id as usize != local_index);
-            add_peer(&mut peers, others().rev().find(|id| !self.has_sent_to_host[*id as usize]));
-            let host_with_oldest_report = others()
-                .min_by(|left, right| self.created_at[*left as usize].total_cmp(&self.created_at[*right as usize]));
-            add_peer(&mut peers, host_with_oldest_report);
-        }
+        let others = || self.known_host_ids.iter().copied().filter(|id| *id as usize != local_index);
+        add_peer(&mut peers, others().rev().find(|id| !self.has_sent_to_host[*id as usize]));
+        let host_with_oldest_report =
+            others().min_by(|left, right| self.created_at[*left as usize].total_cmp(&self.created_at[*right as usize]));
+        add_peer(&mut peers, host_with_oldest_report);
 
         // The attempts to add random peers are bounded, because the table may have fewer than three.
         for _ in 0..8 * FANOUT {

@@ -15,7 +15,6 @@ use super::fleet::Fleet;
 use super::hybrid_fleet::HybridFleet;
 use super::measure::HostTableStatistics;
 use super::network::{HostTraffic, Network};
-use super::original::PeerSelection;
 use super::rivals::BaselineSimulator;
 use super::rivals::paper::{PaperModelHost, PaperModelPeerSelection};
 use super::rivals::scuttlebutt::ScuttlebuttHost;
@@ -235,12 +234,7 @@ impl Scenario {
                 Box::new(hybrid)
             }
             SystemModel::Paper => Box::new(BaselineSimulator::new(self, |index| {
-                PaperModelHost::new(
-                    index,
-                    hosts,
-                    interval,
-                    PaperModelPeerSelection::AsPublished(PeerSelection::Heuristic),
-                )
+                PaperModelHost::new(index, hosts, interval, PaperModelPeerSelection::AsPublished)
             })),
             SystemModel::Released => Box::new(BaselineSimulator::new(self, |index| {
                 PaperModelHost::new(index, hosts, interval, PaperModelPeerSelection::SameTargetsForAllHosts)

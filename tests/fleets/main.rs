@@ -25,9 +25,6 @@ mod invented_hosts;
 mod isolation;
 mod joining;
 mod mixed;
-mod original;
-#[allow(dead_code, reason = "shared with the benchmarks")]
-mod original_model;
 mod placement;
 mod reachability;
 mod rejoining;

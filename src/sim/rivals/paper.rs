@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use super::{HostEventContext, Protocol, REPORT_BYTES};
 use crate::model::Timestamp;
-use crate::sim::original::{PeerSelection, ReportTimeTable};
+use crate::sim::original::ReportTimeTable;
 
 /// How a host chooses the recipients of its table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sim) enum PaperModelPeerSelection {
     /// As the paper describes.
-    AsPublished(PeerSelection),
+    AsPublished,
     /// As version 1.1 behaves in a large network: all hosts send to the same three, which are 0 to 2 in the first
     /// round, 3 to 5 in the next, and so on. Of 60 hosts, each then receives tables only every 20 rounds, but forgets
     /// them after ten.
@@ -57,9 +57,7 @@ impl Protocol for PaperModelHost {
         self.table.remove_expired(time_in_rounds);
 
         let peers = match self.peers {
-            PaperModelPeerSelection::AsPublished(selection) => {
-                self.table.choose_gossip_targets(self.local_index, selection, context.rng)
-            }
+            PaperModelPeerSelection::AsPublished => self.table.choose_gossip_targets(self.local_index, context.rng),
             PaperModelPeerSelection::SameTargetsForAllHosts => {
                 (0..3).map(|index| (3 * time_in_rounds as usize + index) % self.host_count).collect()
             }
