@@ -23,6 +23,7 @@ pub enum FactKind {
 #[derive(Clone, Copy, Debug)]
 pub struct Fact {
     /// A number that is never reused. Below [`FIRST_OPTIONAL_FACT_NUMBER`], it is the fact's position in the body.
+    /// `u32::MAX` must stay unused, because test builds of released versions publish it.
     pub number: u32,
     /// How it is transmitted.
     pub kind: FactKind,

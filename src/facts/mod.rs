@@ -26,8 +26,6 @@ mod labels;
 mod load;
 pub(crate) mod memory_available;
 pub(crate) mod memory_total;
-#[cfg(feature = "test-fact")]
-pub mod memory_used;
 pub mod physical_cores;
 mod placement_summary;
 mod placements;
@@ -129,8 +127,6 @@ pub const FACTS: &[Fact] = &[
     disk_used::DISK_USED_FACT,
     users::SHARED_ACCOUNT_FACT,
     recent_load::PEAK_FACT,
-    #[cfg(feature = "test-fact")]
-    memory_used::MEMORY_USED_FACT,
 ];
 
 /// A helper that may submit facts that the daemon cannot read itself.

@@ -258,8 +258,6 @@ impl Readings {
             free: published_dirs.map(|(name, usage)| (name.as_ref(), usage.map(|usage| usage.free_bytes))).collect(),
         }
         .add_to_facts(&mut facts);
-        #[cfg(feature = "test-fact")]
-        let facts = crate::facts::memory_used::with_memory_used(facts);
         facts
     }
 }
