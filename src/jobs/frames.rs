@@ -161,7 +161,7 @@ pub(crate) enum JobRole {
     },
     /// A job of `peermon workers`, which runs until it is *withdrawn* for a `WorkerStopReason`. The supervisor polls
     /// `daemon` for a drain or console user. It runs the shell command `retire` before it signals a running worker,
-    /// unless the reason is `Shutdown`.
+    /// unless the reason is `Shutdown`. A cancellation skips `retire` too.
     Worker {
         daemon: DaemonLocator,
         retire: Option<OsString>,

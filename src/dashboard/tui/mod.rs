@@ -1,4 +1,5 @@
-//! The terminal interface of `peermon top`. Only `app` and `terminal` do I/O.
+//! The terminal interface of `peermon top`. `app` and `terminal` do the I/O, except that `screen` checks whether a
+//! file exists before it is replaced.
 //!
 //! `app` polls the daemon and passes keys to `screen`, which holds the state and divides the window. `listing` decides
 //! which rows appear.

@@ -1,8 +1,8 @@
 //! Helps a host on which a user's jobs keep failing to decide whether to take the next one.
 //!
-//! After three quick failures in a row, a host is *suspected*, and *declines* the user's jobs for 75 s. It cannot see
-//! whether similar jobs work on other hosts, which would be *evidence* that it is at fault. The submitting process (the
-//! *caller*) can, and sends its findings with each job.
+//! After three quick failures in a row, a host is *suspected*. For [`SHORT_PAUSE`], it *declines* those of the user's
+//! jobs that could run elsewhere. It cannot see whether similar jobs work on other hosts, which would be *evidence* that
+//! it is at fault. The submitting process (the *caller*) can, and sends its findings with each job.
 //!
 //! For example, three jobs crash on lab3 while a fourth keeps running on lab4. After the pause, a job brings that
 //! evidence to lab3. If that job crashes too, lab3's blame is *confirmed*, and lab3 declines jobs for three minutes.
