@@ -204,7 +204,7 @@ fn mentioned_commands(text: &str) -> Vec<String> {
 #[track_caller]
 fn check_unexecuted_command(line: &str, install_script: &str) {
     let line = line.split(" #").next().unwrap_or_default();
-    let mut args = line.split_whitespace().skip_while(|word| *word == "sudo");
+    let mut args = line.split_whitespace().skip_while(|word| *word == "sudo" || word.starts_with("PEERMON_BINARY="));
     match args.next() {
         Some("./install.sh") => {
             for option in args.filter(|word| word.starts_with('-')) {

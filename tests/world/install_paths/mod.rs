@@ -126,6 +126,16 @@ fn legacy_start_line_is_replaced() {
 }
 
 #[test]
+fn separate_homes_need_one_build() {
+    check_reading_order("separate_homes_need_one_build");
+}
+
+#[test]
+fn name_server_joins() {
+    check_reading_order("name_server_joins");
+}
+
+#[test]
 fn readme_hosts_join() {
     check_reading_order("readme_hosts_join");
 }

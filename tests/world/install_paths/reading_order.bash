@@ -4,6 +4,7 @@
 host=node1
 directory='/mnt/the source'
 exports=''
+binary=/mnt/peermon
 
 # Each host has its own system directories, processes and sshd.
 start_bare_hosts() {
@@ -42,7 +43,7 @@ on_terminal() {
     [[ $1 != sudo\ * ]] || name=root
     echo "$host: $1" >>"$LAB_DIR/commands.log"
     run_on "$host" setpriv --reuid $name --regid "$(id -g $name)" --clear-groups env --chdir "$directory" \
-        HOME=/home/$name USER=$name SHELL=/bin/bash TERM=dumb PEERMON_BINARY=/mnt/peermon LINE="$exports ${1#sudo }" \
+        HOME=/home/$name USER=$name SHELL=/bin/bash TERM=dumb PEERMON_BINARY="$binary" LINE="$exports ${1#sudo }" \
         timeout 180 script -qec 'bash -lc "$LINE"' /dev/null
 }
 
@@ -84,10 +85,8 @@ read_section() {
             on_terminal "$line" &>"$LAB_DIR/invite.log" </dev/null &
             eventually invitation_code
             ;;
-        *'# on node2 and node3'*)
-            host=node2 type_line "$line"
-            host=node3 type_line "$line"
-            ;;
+        *'# on node2'*) host=node2 type_line "$line" ;;
+        *'# on node3'*) host=node3 type_line "$line" ;;
         *) type_line "$line" ;;
         esac
     done <<<"$lines"
@@ -229,6 +228,48 @@ readme_hosts_join() {
     host=node2 type_line './install.sh --user --join node1:1288 # asks for the code'
     eventually has_hosts 2
     host=node2 eventually has_hosts 2
+}
+
+# node2 and node3 have separate homes, and can get the program only from the archive.
+separate_homes_need_one_build() {
+    local n line
+    install_as_in_readme
+    install -d -o ada target target/release
+    install /mnt/peermon target/release
+    for n in 2 3; do run_on node$n mount -t tmpfs -o uid=4242,mode=755 tmpfs /home/ada; done
+
+    read_section docs/quickstart.md 'Before you start'
+    for n in 2 3; do type_line "ssh-copy-id node$n"; done
+    read_section docs/quickstart.md 'Build only once'
+    type_line "$(commands_of docs/quickstart.md 'Build only once' | sed -n 's/node2/node3/p')"
+
+    start_invitation "$(commands_of docs/quickstart.md 'Without root' | grep ' invite ')"
+    for n in 2 3; do
+        line=$(commands_of docs/quickstart.md 'Without root' | grep "# on node$n")
+        host=node$n binary='' type_line "cd ~/peermon-*; $line: asks for the code"
+    done
+    eventually has_hosts 3
+
+    # The others meet after a restart, although node1 stays off.
+    exits 0 'peermon daemon --user --stop'
+    for n in 2 3; do host=node$n exits 0 'peermon daemon --user --stop'; done
+    for n in 2 3; do host=node$n exits 0 'peermon daemon --user --detach'; done
+    host=node2 eventually exits 0 'peermon query --min 2'
+}
+
+# The README's lines for a name server. The daemon stays in the foreground.
+name_server_joins() {
+    local lines
+    install_as_in_readme
+    lines=$(commands_of README.md 'In a lab')
+    run_on node2 mount -t tmpfs -o uid=4242,mode=755 tmpfs /home/ada
+    run_on node2 install -D /mnt/peermon /usr/local/bin/peermon
+
+    host=node2 on_terminal "$(grep '^peermon daemon' <<<"$lines")" &>"$LAB_DIR/collector.log" < <(exec sleep 180 2>&-) &
+    host=node2 eventually has_hosts 1
+    start_invitation 'peermon invite'
+    host=node2 type_line "$(grep '^peermon join' <<<"$lines"): asks for the code"
+    host=node2 eventually exits 0 "$(grep '^peermon dns-update' <<<"$lines") --dry-run | grep 10.9.0.1"
 }
 
 right_key_needs_no_code() {
