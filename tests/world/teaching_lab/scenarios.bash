@@ -36,7 +36,8 @@ roll_out_previous_release() {
     follow 'has joined'
     check_all_joined
     eventually lists server 'node1 node2'
-    same "$(on node1 peermon settings get host.console)" exclude
+    same "$(on node1 peermon settings get --or-default host.console)" avoid
+    same "$(on node1 peermon settings get host.min_job_nice)" 10
     same "$(on node1 systemctl show --value --property MemorySwapMax user-4242.slice)" $((1 << 30))
 
     check_second_run
