@@ -76,7 +76,9 @@ fn documented_dns_setup_commands_work() {
 
 /// cron mails whatever the line prints.
 fn check_crontab_mails_only_failures(updater: &Updater, path: &str) {
-    let line = code_blocks("crontab").concat().replace("/usr/local/bin/", "");
+    let man_page = include_str!("../../../packaging/man/src/peermon-dns-update.txt");
+    let line = man_page.lines().map(str::trim).find(|line| line.starts_with("* * * * * ")).unwrap();
+    let line = line.replace("/usr/local/bin/", "");
     updater.sandbox.write_script("logger", r#"cat >>"$HOME/log""#);
     updater.sandbox.write_script("sleep", r#"echo "$1" >>"$HOME/pauses""#);
     updater.sandbox.write_script("timeout", super::MINIMAL_TIMEOUT);
