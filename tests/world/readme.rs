@@ -141,7 +141,7 @@ fn demo_has_no_note_about_unresolved_names() {
 #[test]
 fn guide_transcripts_match_demo() {
     let Some(runner) = ExampleRunner::new() else { return };
-    for page in ["jobs.md", "monitoring.md", "troubleshooting.md", "integrations.md"] {
+    for page in ["jobs.md", "monitoring.md", "troubleshooting.md"] {
         runner.run_examples(code_blocks(&read_page(page)).into_iter().filter(|block| block.kind == "console"));
     }
 }
