@@ -3,15 +3,13 @@
 //! `PEERMON_SEQUENCES='deb remove install,prefix purge'` runs only those sequences.
 
 use std::env;
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use crate::command::Outcome;
 use crate::machine::{HOSTS_SCRIPT, Machine};
 use crate::skip;
-
-/// The commit of 2.3.0.
-const PREVIOUS_RELEASE: &str = "c542d0c5";
 
 fn copy_into(machine: &Machine, source: &Path, target: &str) {
     assert!(Command::new("cp").arg("-R").arg(source).arg(machine.path(target)).status().unwrap().success());
@@ -23,11 +21,11 @@ fn check_sequences(init: &str) {
     }
     let Some(machine) = Machine::new("box") else { return };
     let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests");
+    let commit = fs::read_to_string(tests.join("compat/last-release")).unwrap();
 
     // Both tests need the release, and only one may build it.
     let builder = tests.join("compat/build-release");
-    let build: Outcome =
-        Command::new("flock").args([&builder, &builder]).arg(PREVIOUS_RELEASE).output().unwrap().into();
+    let build: Outcome = Command::new("flock").args([&builder, &builder]).arg(commit.trim()).output().unwrap().into();
     assert_eq!(build.code, Some(0), "{build:?}");
     copy_into(&machine, Path::new(build.stdout.trim_end()).parent().unwrap(), "/mnt/previous");
     copy_into(&machine, &tests.join("world/install_sequences"), "/mnt/sequences");

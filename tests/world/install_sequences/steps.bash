@@ -59,22 +59,17 @@ install_at() {
     fi
 }
 
-# Without systemd, 2.3.0 keeps its drain and history in /run. Only an upgrade can preserve them.
-forget_volatile_state() {
-    if [ "$release" = previous ] && ! has_systemd; then has_state=no; fi
-}
-
 step_install() { install_at /usr/local current; }
 step_prefix() { install_at /opt/peermon current; }
 step_deb() { install_at /usr current; }
 step_previous_deb() { install_at /usr previous; }
-step_reboot() { forget_volatile_state; }
+# sequences.bash has already rebooted the container.
+step_reboot() { :; }
 
 # Keeps to the host's kind of installation, because the previous release's own faults are not under test.
 step_previous() {
     [ $has_removed_deb = no ] || prefix=/usr
     install_at "${prefix:-/usr/local}" previous
-    forget_volatile_state
     has_units=no
 }
 
@@ -99,7 +94,6 @@ step_remove() {
         has_units=no
         ;;
     esac
-    forget_volatile_state
     prefix=''
 }
 
@@ -176,7 +170,6 @@ check_host() {
 
 # Gives a new installation something to lose. Every conffile in /etc/peermon is edited.
 use_host() {
-    local state=/var/lib/peermon
     if [ $has_settings = no ]; then
         peermon settings set gossip.interval 1
         echo '# edited' | tee -a /etc/peermon/{machines,valid_ips}.txt >/dev/null
@@ -186,9 +179,8 @@ use_host() {
 
     if [ $has_state = no ]; then
         peermon drain --reason exam
-        [ ! -e /run/peermon/1981.drained ] || state=/run/peermon
         service peermon stop
-        install -o peermon -m 600 /mnt/history $state/1981.history
+        install -o peermon -m 600 /mnt/history /var/lib/peermon/1981.history
         service peermon start
         has_state=yes
     fi
