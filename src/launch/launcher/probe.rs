@@ -248,7 +248,14 @@ impl Launcher<'_> {
     }
 
     fn take_pooled_connection(&self, host: &HostView, route: &mut Route) -> Option<PooledConnection> {
-        let result = self.options.reuse.as_ref()?.take_connection(&self.login, host, route, self.console);
+        let reuse = self.options.reuse.as_ref()?;
+        // A remembered name gets no pooled connection. The pool would file it under the host's address, but ssh may
+        // open it by name (`Route::keep_name`), for which a `Match host` block can select another account.
+        let result = if route.name_status == NameStatus::Remembered {
+            Err("the host's name does not resolve at present")
+        } else {
+            reuse.take_connection(&self.login, host, route, self.console)
+        };
         if self.options.verbose
             && let Err(reason) = &result
         {

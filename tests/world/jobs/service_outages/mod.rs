@@ -189,6 +189,11 @@ fn remembered_name_keeps_ssh_settings() {
 }
 
 #[test]
+fn other_account_gets_no_variables() {
+    run("other_account_gets_no_variables");
+}
+
+#[test]
 fn wrong_ssh_config_is_no_outage() {
     run("wrong_ssh_config_is_no_outage");
 }

@@ -525,6 +525,23 @@ remembered_name_keeps_ssh_settings() {
     on 2 peermon run -- printenv RATE
 }
 
+other_account_gets_no_variables() {
+    start_faulty_network 0
+    sed -i '/^ControlMaster no$/d' "$ADA/.ssh/config"
+    connection() { on 2 peermon run -- printenv SSH_CONNECTION; }
+    same "$(connection)" "$(connection)"
+
+    begin try-again
+    for _ in 1 2; do same "$(on 2 peermon run -- ./report)" 0.5; done
+
+    create_account bob 2001
+    cp "$ADA/.ssh/id_ed25519.pub" /home/bob/.ssh/id_ed25519.pub
+    printf '%s\n' 'Match host node*' 'User bob' >>"$ADA/.ssh/config"
+    for _ in 1 2 3; do
+        same "$(on 2 peermon run --chdir / -- sh -c 'whoami; printenv RATE || echo unset' | xargs)" 'bob unset'
+    done
+}
+
 # `ssh -G node3` always fails, but works with the host's address.
 wrong_ssh_config_is_no_outage() {
     start_faulty_network 1
