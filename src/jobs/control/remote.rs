@@ -22,7 +22,7 @@ use crate::jobs::frames::HEARTBEAT_INTERVAL;
 use crate::jobs::records::{HostProcess, JobStore, SshArgs};
 use crate::launch::ssh::command::{EXIT_SSH_FAILED, LoginSettings, SshCommand, passthrough_args};
 use crate::launch::ssh::deadline::{self, SshOutput, SshRunError};
-use crate::launch::ssh::login_error::LoginError;
+use crate::launch::ssh::login_error::{LoginError, UNKNOWN_USER_MESSAGE};
 use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::route::Route;
 use crate::model::job::JobId;
@@ -55,6 +55,11 @@ pub(crate) enum RemoteError {
 impl RemoteError {
     pub fn is_unreachable(&self) -> bool {
         matches!(self, Self::Login { cause: LoginError::Network(_), .. })
+    }
+
+    /// Whether ssh could not resolve the host's name.
+    pub fn is_unknown_host(&self) -> bool {
+        matches!(self, Self::Login { cause: LoginError::Lookup(line), .. } if !line.starts_with(UNKNOWN_USER_MESSAGE))
     }
 
     /// Whether a server may have rejected the login, so that repeating it could lock the account.

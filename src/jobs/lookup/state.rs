@@ -45,15 +45,16 @@ pub(super) fn resume_hint(origin: &str) -> String {
 
 /// The state of a job that has started and that no daemon lists, after asking its host has failed with `error`.
 ///
-/// The job is presumed `lost` if the host has sent a list without it, or if the host is unreachable and has been down
-/// or missing from the table for five minutes. Otherwise it counts as running. The presumption is not recorded.
+/// The job is presumed `lost` if the host has sent a list without it, or if the host has been down or missing from
+/// the table for [`LOST_AFTER_SECONDS`] and ssh cannot reach or resolve it. Otherwise it counts as running. The
+/// presumption is not recorded.
 pub(super) fn infer_unconfirmed_job_state(host: &str, status: HostStatus, error: &RemoteError) -> StateWithNote {
     match status {
         HostStatus::JobsReported => {
             (JobState::Lost, Some(format!("no longer on {host}, and its result is unknown: {error}")))
         }
         HostStatus::Down(LOST_AFTER_SECONDS..) | HostStatus::NotInTable(LOST_AFTER_SECONDS..)
-            if error.is_unreachable() =>
+            if error.is_unreachable() || error.is_unknown_host() =>
         {
             (JobState::Lost, Some(format!("{host} is down")))
         }

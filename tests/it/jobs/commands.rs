@@ -4,6 +4,7 @@ use std::fs;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use peermon::client::HostTable;
 use peermon::model::job::JobList;
 use serde_json::{Value, json};
 
@@ -88,6 +89,24 @@ fn empty_list_names_its_period() {
 
     let outcome = sandbox.run_against(&daemon, "jobs").expect_success();
     assert!(outcome.stderr.contains("no jobs from the last week"), "{outcome:?}");
+}
+
+#[test]
+fn job_of_deleted_host_is_lost() {
+    let no_name = "ssh: Could not resolve hostname node3: Name or service not known";
+    for (ssh_message, up_seconds, expected) in
+        [(no_name, DAY, "lost"), (no_name, 60, "running"), ("No user exists for uid 2000", DAY, "running")]
+    {
+        let (sandbox, records) = home();
+        sandbox.write_script("ssh", &format!("echo '{ssh_message}' >&2; exit 255"));
+        let record = records.add("aaaaaaaa", "train").start("node3");
+        let table = HostTable { up_seconds, ..table(vec![host("node1")]) };
+        let daemon = FakeDaemon::with_behavior(Behavior::WithJobs(Arc::new((table, JobList::default()))));
+
+        let outcome = run(&sandbox, &format!("jobs --json --socket {}", daemon.socket().display()));
+        assert_eq!(states(&outcome), json!([["train", expected, null]]), "{ssh_message} after {up_seconds} s");
+        assert!(!record.0.join("end.json").exists());
+    }
 }
 
 #[test]
