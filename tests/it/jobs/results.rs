@@ -2,14 +2,15 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, SystemTime};
 
 use serde_json::Value;
 
 use super::fixture::Cluster;
 use crate::command::Outcome;
-use crate::support::records::Records;
+use crate::support::records::{Record, Records};
 use crate::support::shifted_clock;
 use crate::support::wait::{ensure, eventually};
 
@@ -38,6 +39,16 @@ impl User {
     fn finish_submission(&self, command: &mut Command) -> String {
         let id = expect_exit(0, command).stdout.trim().to_owned();
         eventually(|| ensure(self.file(&id, "end.json").exists(), "the job has not ended"));
+        id
+    }
+
+    /// Returns a job that can be rerun, and whose host neither lists it nor confirms its end.
+    fn lose_job(&self, name: &str) -> String {
+        let id = self.finish_job(name, "false");
+        // The supervisor's host is then called node1, which is not this machine's name.
+        Record(self.file(&id, "")).start("node1");
+        fs::remove_file(self.file(&id, "end.json")).unwrap();
+        eventually(|| ensure(self.expect(0, "jobs --state lost").stdout.contains(&id), "the job is not lost"));
         id
     }
 
@@ -237,6 +248,40 @@ fn rerun_names_jobs_of_silent_host() {
     }
     assert_mentions(&user.expect(0, "jobs --failed").stderr, "job aaaaaaaa may be lost");
     user.expect(0, "rerun --state timeout");
+}
+
+fn set_age(path: &Path, seconds: u64) {
+    fs::File::open(path).unwrap().set_modified(SystemTime::now() - Duration::from_secs(seconds)).unwrap();
+}
+
+#[test]
+fn forced_rerun_lets_original_expire() {
+    let user = User::new();
+    let lost = user.lose_job("train");
+    assert_mentions(&user.expect(1, "rerun train").stderr, "use --force");
+    assert!(!user.file(&lost, "end.json").exists());
+
+    let rerun = user.finish_submission(&mut user.0.hosts[0].job_command("rerun --force train"));
+    for (id, state) in [(&lost, "lost"), (&rerun, "failed")] {
+        assert_mentions(&fs::read_to_string(user.file(id, "end.json")).unwrap(), state);
+        Record(user.file(id, "")).end(state, None, 35 * DAY);
+        set_age(&user.file(id, "end.json"), 35 * DAY);
+    }
+    user.expect(0, "jobs");
+    assert!(!user.file(&lost, "").exists());
+
+    user.finish_job("train", "true");
+    user.expect(0, "wait train");
+}
+
+#[test]
+fn forced_rerun_keeps_cancellation_pending() {
+    let user = User::new();
+    let lost = user.lose_job("train");
+    fs::write(user.file(&lost, "cancel"), "").unwrap();
+
+    user.finish_submission(&mut user.0.hosts[0].job_command("rerun --force train"));
+    assert!(!user.file(&lost, "end.json").exists());
 }
 
 #[test]
