@@ -1,6 +1,7 @@
 //! Finds the latest job that was submitted with a given log or input, without reading every record.
 //!
-//! `last-use/HASH` has that job's id. It serves only for warnings, so failures are ignored.
+//! `last-use/HASH` has that job's id. It serves only for warnings and to limit how often something is done, so
+//! failures are ignored.
 
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};

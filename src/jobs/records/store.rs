@@ -35,6 +35,9 @@ pub(super) const END_FILE: &str = "end.json";
 /// How long a record outlives its job.
 pub(super) const RETENTION_SECONDS: u64 = 30 * 24 * 3600;
 
+/// Pruning looks up the age of every record, which is too slow to repeat for each job.
+const PRUNE_INTERVAL: Duration = Duration::from_secs(3600);
+
 /// Starts the name of a record that is being created or removed.
 const TEMP_DIR_PREFIX: &str = ".scratch-";
 
@@ -234,8 +237,14 @@ impl JobStore {
         fs::remove_dir_all(temp_dir)
     }
 
-    /// Removes expired records without reading the recent ones. Failures are ignored: the next call tries again.
+    /// Removes expired records without reading the recent ones, at most once per [`PRUNE_INTERVAL`]. Failures are
+    /// ignored: a later call tries again.
     pub fn prune(&self) {
+        // Only the time of this use is ever read, so any id will do.
+        if !self.use_once_per(PRUNE_INTERVAL, "prune", JobId::from_random(0)) {
+            return;
+        }
+
         // A *note* is a line of text about a running job. A *last use* names the latest job with a given log or input.
         self.prune_notes();
         self.prune_last_uses();

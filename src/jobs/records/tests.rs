@@ -175,7 +175,7 @@ fn pruning_removes_only_expired_records() {
     let mut names: Vec<OsString> =
         fs::read_dir(store.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     names.sort();
-    assert_eq!(names, [".scratch-new", "bbbbbbbb", "dddddddd", "kq3vx7ab", "queue"]);
+    assert_eq!(names, [".scratch-new", "bbbbbbbb", "dddddddd", "kq3vx7ab", "last-use", "queue"]);
     assert!(outside.exists() && inside.exists());
     assert_eq!(store.load_all().unwrap().len(), 3);
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use serde_json::Value;
 
 use super::fixture::Cluster;
-use crate::command::Outcome;
+use crate::command::{Outcome, Sandbox};
 use crate::support::records::{Record, Records};
 use crate::support::shifted_clock;
 use crate::support::wait::{ensure, eventually};
@@ -252,6 +252,28 @@ fn rerun_names_jobs_of_silent_host() {
 
 fn set_age(path: &Path, seconds: u64) {
     fs::File::open(path).unwrap().set_modified(SystemTime::now() - Duration::from_secs(seconds)).unwrap();
+}
+
+#[test]
+fn runners_prune_once_an_hour() {
+    let sandbox = Sandbox::new();
+    let store = sandbox.home.path().join(".local/state/peermon/jobs");
+    let host_name = nix::unistd::gethostname().unwrap();
+    fs::create_dir_all(store.join("queue").join(host_name)).unwrap();
+    let is_pruned = |id: &str| {
+        let record = Records::in_home(sandbox.home.path()).add(id, "").start("node3").end("done", Some(0), 31 * DAY);
+        set_age(&record.0.join("end.json"), 31 * DAY);
+        set_age(&record.0, 31 * DAY);
+        expect_exit(0, sandbox.peermon("hold runner").arg(&store));
+        !record.0.exists()
+    };
+    assert!(is_pruned("aaaaaaaa"));
+    assert!(!is_pruned("bbbbbbbb"));
+
+    for entry in fs::read_dir(store.join("last-use")).unwrap() {
+        set_age(&entry.unwrap().path(), 2 * HOUR);
+    }
+    assert!(is_pruned("cccccccc"));
 }
 
 #[test]
