@@ -190,7 +190,7 @@ uninstall_user() {
     stop_user_daemon
     ! user_systemd_runs || systemctl --user disable --quiet peermon.service 2>/dev/null || true
     # Timestamps of reminders.
-    rm -f "${XDG_STATE_HOME:-$HOME/.local/state}/peermon/told-open" "${XDG_STATE_HOME:-$HOME/.local/state}/peermon/told-silent"
+    rm -f "${XDG_STATE_HOME:-$HOME/.local/state}"/peermon/told-*
     for_detached clear_detached || true
     forget_client_port
     rm -f "$hosts/$(uname -n)" "$binaries"/.peermon.replaced.*

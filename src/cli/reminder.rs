@@ -1,4 +1,4 @@
-//! Occasional warnings about the network, rate-limited through files in the user's state directory.
+//! Occasional warnings and reminders, rate-limited through files in the user's state directory.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -45,19 +45,32 @@ pub(crate) fn old_version_hosts_warning(hosts: &[HostView], environment: &Enviro
         return None;
     }
 
-    let last_warning_file = environment.state_folder.as_ref()?.join("peermon/told-silent");
-    // The file's existence records the warning. `is_warning_due` is needed here only for its check of the owner.
-    if last_warning_file.exists() || !is_warning_due(&last_warning_file, clock::wall_seconds()) {
+    if !claim_single_showing(environment, "told-silent") {
         return None;
     }
-    fs::create_dir_all(last_warning_file.parent()?)
-        .and_then(|()| atomic_file::write_unsynced(&last_warning_file, ""))
-        .ok()?;
-
     Some(format!(
         "{outdated_host_count} of {} hosts run an older peermon and do not report GPUs, users or free disk space (shown once)",
         available.len()
     ))
+}
+
+/// Reminds the user once that a launcher's ssh cannot ask questions. mpirun then hangs without a message.
+pub(crate) fn launcher_logins_reminder(environment: &Environment) -> Option<&'static str> {
+    let reminder = "launchers such as mpirun need logins without a prompt; \
+                    run 'peermon ssh-config prepare' to check yours (shown once)";
+    claim_single_showing(environment, "told-logins").then_some(reminder)
+}
+
+/// Creates the file that records a reminder. Returns false if it exists, or cannot be created.
+fn claim_single_showing(environment: &Environment, file_name: &str) -> bool {
+    let Some(state) = &environment.state_folder else { return false };
+    let directory = state.join("peermon");
+    let file = directory.join(file_name);
+    // `is_warning_due` is needed here only for its check of the owner.
+    if file.exists() || !is_warning_due(&file, clock::wall_seconds()) {
+        return false;
+    }
+    fs::create_dir_all(directory).and_then(|()| atomic_file::write_unsynced(&file, "")).is_ok()
 }
 
 /// Whether a day has passed and this user owns the directory. Under sudo it may belong to another user.

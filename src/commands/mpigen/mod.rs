@@ -15,13 +15,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::cli::console::Console;
-use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::{HostQuery, HostTableReply, report_job_placements};
 use crate::cli::render::hostfile::{self, HostfileFormat};
 use crate::cli::render::names::HostNamingMode;
 use crate::cli::render::{self, table};
 use crate::cli::settings::LoadedSettings;
+use crate::cli::{demo, reminder};
 use crate::client::HostTable;
 use crate::config::values::Count;
 use crate::facts::physical_cores;
@@ -104,6 +104,12 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     let needs_logins = format.traits().needs_logins && hosts.iter().any(|host| host.id != table.own);
     if needs_logins {
         names::prepare_logins(&hosts, &entries, format, &mut logins, console);
+        if console.is_stderr_terminal()
+            && !demo::is_demo(&query.daemon)
+            && let Some(reminder) = reminder::launcher_logins_reminder(&query.settings.environment)
+        {
+            console.info(reminder);
+        }
     }
     if let Some(launcher) = format.traits().mpi_launcher {
         if needs_logins {

@@ -60,3 +60,24 @@ fn mixed_version_notice_is_shown_once() {
     };
     assert_eq!([&older[..], &mixed[2..], &mixed, &mixed].map(is_warned), [false, false, true, false]);
 }
+
+#[test]
+fn first_host_file_mentions_logins() {
+    if skip::unless_script_installed() {
+        return;
+    }
+    let sandbox = Sandbox::new();
+    let daemon = FakeDaemon::with_hosts(vec![host("a"), host("b")]);
+    let is_reminded = |daemon: &FakeDaemon, options: &str| {
+        run_on_terminal(&sandbox, daemon, &format!("mpigen -I {options}")).contains("'peermon ssh-config prepare'")
+    };
+
+    let piped = sandbox.run_against(&daemon, "mpigen -I -n 2 hosts").expect_success();
+    assert!(!piped.stderr.contains("prepare"), "{piped:?}");
+    for options in ["-n 2 -i", "--exclude b hosts", "-n 2 -s 1 --format torchrun hosts"] {
+        assert!(!is_reminded(&daemon, options), "{options}");
+    }
+
+    assert!(is_reminded(&daemon, "-n 2 hosts"));
+    assert!(!is_reminded(&daemon, "-n 2 hosts"));
+}
