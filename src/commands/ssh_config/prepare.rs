@@ -24,7 +24,7 @@ use crate::launch::ssh::login_error::{LoginError, TOO_MANY_KEYS_HINT, TOO_MANY_K
 use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::refusals;
 use crate::launch::ssh::route::Route;
-use crate::launch::ssh::unattended::{COMMAND_IGNORED, HostKey, SshAgentState, try_login};
+use crate::launch::ssh::unattended::{COMMAND_IGNORED, HostKey, LoginOutcome, SshAgentState, try_login};
 use crate::model::HostView;
 use crate::os::shell;
 
@@ -148,10 +148,12 @@ fn select_hosts<'t>(query: &HostQuery, table: &'t HostTable, console: &Console) 
 fn check_login(login: &LoginSettings, host: &HostView, agent: SshAgentState) -> io::Result<LoginCheckResult> {
     let ssh = SshCommand::for_route(login, &Route::resolve(login, host));
     let is_agent_forwarded = agent == SshAgentState::Forwarded;
-    // The flag says whether ssh may use the agent. `try_login` returns ssh's messages, or `None` after a success.
-    let Some(mut messages) = try_login(&ssh, !is_agent_forwarded)? else { return Ok(LoginCheckResult::Succeeded) };
+    // The flag says whether ssh may use the agent.
+    let LoginOutcome::Failed(mut messages) = try_login(&ssh, !is_agent_forwarded)? else {
+        return Ok(LoginCheckResult::Succeeded);
+    };
     if is_agent_forwarded && LoginError::from_messages(&messages) == LoginError::Denied {
-        let Some(with_agent) = try_login(&ssh, true)? else {
+        let LoginOutcome::Failed(with_agent) = try_login(&ssh, true)? else {
             return Ok(LoginCheckResult::NeedsForwardedAgent { fix: key_advice(&ssh, host) });
         };
         messages = with_agent;

@@ -26,7 +26,7 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// The test command's exit code. A shell that ignores the command exits with 0.
 const TEST_EXIT_CODE: i32 = 42;
 
-/// The result of [`try_login`] if the shell ignores the test command.
+/// The failure that [`try_login`] reports if the shell ignores the test command.
 pub(crate) const COMMAND_IGNORED: &str = "the login works, but does not run its command";
 
 pub(crate) const AGENT_VAR: &str = "SSH_AUTH_SOCK";
@@ -81,8 +81,14 @@ fn has_relay_address(socket: &UnixStream) -> bool {
     directory.is_some_and(|name| name.as_encoded_bytes().starts_with(b"auth-agent"))
 }
 
-/// Runs a test command on the host. Returns what ssh printed if that fails, and `None` if it succeeds.
-pub(crate) fn try_login(ssh: &SshCommand, use_agent: bool) -> io::Result<Option<String>> {
+pub(crate) enum LoginOutcome {
+    Succeeded,
+    /// What ssh printed, or else a description of the failure.
+    Failed(String),
+}
+
+/// Runs a test command on the host.
+pub(crate) fn try_login(ssh: &SshCommand, use_agent: bool) -> io::Result<LoginOutcome> {
     let ssh = ssh.clone().without_configured_command();
     // A shared connection would hide a login that fails.
     let ssh =
@@ -96,16 +102,17 @@ pub(crate) fn try_login(ssh: &SshCommand, use_agent: bool) -> io::Result<Option<
 
     // The end of the output is not awaited, because a wrapper's background process can keep it open.
     let discard_output = |_, stdout| Ok(thread::spawn(|| deadline::read_limited(stdout, 0)));
-    match deadline::run(command, Some(LOGIN_TIMEOUT), discard_output) {
-        Ok(output) if output.status.code() == Some(TEST_EXIT_CODE) => Ok(None),
-        Ok(output) if output.status.success() => Ok(Some(COMMAND_IGNORED.to_owned())),
-        Ok(SshOutput { status, messages, .. }) => Ok(Some(match messages.read().trim() {
+    let messages = match deadline::run(command, Some(LOGIN_TIMEOUT), discard_output) {
+        Ok(output) if output.status.code() == Some(TEST_EXIT_CODE) => return Ok(LoginOutcome::Succeeded),
+        Ok(output) if output.status.success() => COMMAND_IGNORED.to_owned(),
+        Ok(SshOutput { status, messages, .. }) => match messages.read().trim() {
             "" => format!("ssh failed ({status})"),
             messages => messages.to_owned(),
-        })),
-        Err(SshRunError::TimedOut(timeout)) => Ok(Some(format!("the login timed out after {} s", timeout.as_secs()))),
-        Err(SshRunError::Io(error) | SshRunError::Aborted(error)) => Err(error),
-    }
+        },
+        Err(SshRunError::TimedOut(timeout)) => format!("the login timed out after {} s", timeout.as_secs()),
+        Err(SshRunError::Io(error) | SshRunError::Aborted(error)) => return Err(error),
+    };
+    Ok(LoginOutcome::Failed(messages))
 }
 
 /// A key that a host has presented and that the user has not accepted yet.
