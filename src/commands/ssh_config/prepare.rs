@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
+use std::path::PathBuf;
 
 use super::args::PrepareArgs;
 use super::reboot;
@@ -19,7 +20,7 @@ use crate::commands::mpigen::names::share_host_keys;
 use crate::jobs::detached;
 use crate::launch::local::{LocalHost, Work};
 use crate::launch::ssh::command::{LoginSettings, SshCommand};
-use crate::launch::ssh::effective::split_paths;
+use crate::launch::ssh::effective::{EffectiveConfig, split_paths};
 use crate::launch::ssh::login_error::{LoginError, TOO_MANY_KEYS_HINT, TOO_MANY_KEYS_MESSAGE};
 use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::refusals;
@@ -31,11 +32,25 @@ use crate::os::shell;
 /// Stays below the ten unauthenticated connections that a jump host's sshd accepts by default (MaxStartups).
 const CONCURRENT_LOGINS_MAX: usize = 8;
 
+const NO_USER_KEY_CAUSE: &str = "Permission denied, and you have no ssh key file";
+
 enum LoginCheckResult {
     Succeeded,
     NeedsForwardedAgent { fix: String },
     UnknownKey(HostKey),
+    NoUserKey { fix: String },
     OtherFailure { cause: String, fix: String },
+}
+
+impl LoginCheckResult {
+    /// Why the login has failed. An unknown host key does not count, because no login was attempted.
+    fn failure_cause(&self) -> Option<&str> {
+        match self {
+            Self::NoUserKey { .. } => Some(NO_USER_KEY_CAUSE),
+            Self::OtherFailure { cause, .. } => Some(cause),
+            Self::Succeeded | Self::NeedsForwardedAgent { .. } | Self::UnknownKey(_) => None,
+        }
+    }
 }
 
 pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure> {
@@ -82,7 +97,7 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
     // Remember which hosts failed, so that later logins try them last. Results for another account (`-l`) do not count.
     if login.options.login.is_none() {
         for (host, result) in &results {
-            let has_failed = matches!(result, LoginCheckResult::OtherFailure { .. });
+            let has_failed = result.failure_cause().is_some();
             refusals::record_login(&query.settings.environment, host.id, has_failed);
         }
     }
@@ -93,11 +108,11 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
     let local = LocalHost::new(Work::Job);
     local.identify(&table, &query, &login);
     let is_optional_failure = |(host, result): &mut (&HostView, LoginCheckResult)| {
-        local.id_if_ssh_is_optional() == Some(host.id) && matches!(result, LoginCheckResult::OtherFailure { .. })
+        local.id_if_ssh_is_optional() == Some(host.id) && result.failure_cause().is_some()
     };
     for (host, result) in results.extract_if(.., is_optional_failure) {
         console.print(&format!("No login is needed: {} (this host)\n", host.name))?;
-        if let LoginCheckResult::OtherFailure { cause, .. } = result
+        if let Some(cause) = result.failure_cause()
             && table.hosts.len() > 1
         {
             console.warn(format_args!("jobs from other hosts may not reach {}: {cause}", host.name));
@@ -176,7 +191,13 @@ fn check_login(login: &LoginSettings, host: &HostView, agent: SshAgentState) -> 
         LoginError::Denied if messages.contains(TOO_MANY_KEYS_MESSAGE) && !is_agent_forwarded => {
             (TOO_MANY_KEYS_MESSAGE.to_owned(), TOO_MANY_KEYS_HINT.to_owned())
         }
-        LoginError::Denied if agent != SshAgentState::NotListening => (last_line, key_advice(&ssh, host)),
+        LoginError::Denied if agent != SshAgentState::NotListening => {
+            let fix = key_advice(&ssh, host);
+            if existing_key(&ssh.effective_config()).is_none() {
+                return Ok(LoginCheckResult::NoUserKey { fix });
+            }
+            (last_line, fix)
+        }
         LoginError::Other if messages == COMMAND_IGNORED => {
             let fix = "if ~/.bashrc starts another shell, do that only in interactive sessions, as in \
                        'case $- in *i*) exec zsh -l; esac'; otherwise check sshd's ForceCommand";
@@ -196,14 +217,17 @@ fn key_advice(ssh: &SshCommand, host: &HostView) -> String {
     let user = config.user.as_ref().map_or_else(String::new, |user| format!("{user}@"));
     let destination = shell::quote(&format!("{user}{}", host.name));
 
-    let existing_key = config.values("identityfile").flat_map(split_paths).find(|path| path.exists());
-    match existing_key {
+    match existing_key(&config) {
         Some(key) => format!(
             "run 'ssh-copy-id -i {} {destination}'; if that key has a passphrase, load it into an agent on this host",
             shell::quote_path(&key)
         ),
         None => format!("run 'ssh-keygen -t ed25519 && ssh-copy-id -i ~/.ssh/id_ed25519 {destination}'"),
     }
+}
+
+fn existing_key(config: &EffectiveConfig) -> Option<PathBuf> {
+    config.values("identityfile").flat_map(split_paths).find(|path| path.exists())
 }
 
 /// Shows the unknown keys, and returns whether it recorded them.
@@ -257,6 +281,7 @@ fn report_login_results(results: &[(&HostView, LoginCheckResult)], console: &Con
     let mut working_hosts = Vec::new();
     let mut hosts_needing_agent = Vec::new();
     let mut unknown_key_hosts = Vec::new();
+    let mut hosts_needing_key = Vec::new();
     for (host, outcome) in results {
         let name = host.name.as_str();
         match outcome {
@@ -266,6 +291,7 @@ fn report_login_results(results: &[(&HostView, LoginCheckResult)], console: &Con
                 hosts_needing_agent.push((name, fix));
             }
             LoginCheckResult::UnknownKey(_) => unknown_key_hosts.push(name),
+            LoginCheckResult::NoUserKey { fix } => hosts_needing_key.push((name, fix)),
             LoginCheckResult::OtherFailure { cause, fix } => {
                 console.print_failure(&Failure::new(Exit::Failed, format_args!("{name}: {cause}"), fix));
             }
@@ -275,6 +301,12 @@ fn report_login_results(results: &[(&HostView, LoginCheckResult)], console: &Con
     if !unknown_key_hosts.is_empty() {
         let message = format!("{}: the host key is not recorded", fold_with_domains(unknown_key_hosts));
         console.print_failure(&Failure::new(Exit::Failed, message, "confirm the keys on a terminal, or add --yes"));
+    }
+    // Only the first host's fix is shown. It creates the key, and also serves every host that shares its home directory.
+    if let Some((_, fix)) = hosts_needing_key.first() {
+        let names = fold_with_domains(hosts_needing_key.iter().map(|(name, _)| *name));
+        let hint = format!("{fix}, then run this again");
+        console.print_failure(&Failure::new(Exit::Failed, format_args!("{names}: {NO_USER_KEY_CAUSE}"), hint));
     }
     if let Some((_, fix)) = hosts_needing_agent.first() {
         console.warn(format_args!(

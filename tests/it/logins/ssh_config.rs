@@ -447,3 +447,33 @@ fn included_config_file_is_private_under_any_umask() {
         fs::set_permissions(&drop_in, Permissions::from_mode(0o664)).unwrap();
     }
 }
+
+#[test]
+fn missing_key_gets_one_hint() {
+    let sandbox = Sandbox::new();
+    let ssh = sandbox.write_script(
+        "ssh",
+        r#"case "$*" in
+            *-G*) echo "identityfile $HOME/key" ;;
+            *node4*) echo 'ssh: connect to host node4 port 22: Connection refused' >&2; exit 255 ;;
+            *) echo 'Permission denied (publickey).' >&2; exit 255 ;;
+        esac"#,
+    );
+    let daemon = FakeDaemon::with_hosts(["node1", "node2", "node3", "node4"].map(host).to_vec());
+    let prepare = || {
+        let mut command = sandbox.peermon("ssh-config prepare --exclude node1 --socket");
+        let outcome: Outcome = command.arg(daemon.socket()).env("PEERMON_SSH", &ssh).output().unwrap().into();
+        assert_eq!(outcome.code, Some(1), "{outcome:?}");
+        outcome.stderr
+    };
+
+    let messages = prepare();
+    assert_eq!(messages.matches("ssh-keygen").count(), 1, "{messages}");
+    for text in ["node[2-3]: Permission denied", "node2', then run this again\n", "'ssh node4 true'", "3 of 3 hosts"] {
+        assert!(messages.contains(text), "{messages}");
+    }
+
+    fs::write(sandbox.home.path().join("key"), "").unwrap();
+    let messages = prepare();
+    assert_eq!(messages.matches("run 'ssh-copy-id -i").count(), 2, "{messages}");
+}
