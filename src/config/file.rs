@@ -190,6 +190,13 @@ table! {
     }
 }
 
+impl Ssh {
+    /// Whether `names` is unset or lists the host.
+    pub(crate) fn allows_name(&self, name: &HostName) -> bool {
+        self.names.as_ref().is_none_or(|patterns| patterns.iter().any(|pattern| pattern.matches(name)))
+    }
+}
+
 table! {
     /// `[mpigen]`: what `peermon mpigen` writes.
     Mpigen {

@@ -129,9 +129,7 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
 
 /// The running hosts that a job could get now or later, by name.
 fn select_hosts<'t>(query: &HostQuery, table: &'t HostTable, console: &Console) -> Result<Vec<&'t HostView>, Failure> {
-    let names = query.settings.files.ssh.names.as_ref();
-    let is_trusted =
-        |host: &HostView| names.is_none_or(|names| names.iter().any(|pattern| pattern.matches(&host.name)));
+    let is_trusted = |host: &HostView| query.settings.files.ssh.allows_name(&host.name);
     // A host without readings is down, and its labels and sizes are unknown. Assume that it matches a filter on those,
     // so that the warning below names it.
     let may_match = |host: &HostView| {

@@ -90,7 +90,7 @@ impl<'a> JobSession<'a> {
 
     /// Whether the user trusts a host name that only gossip has supplied.
     pub fn may_log_in_to(&self, host: &HostName) -> bool {
-        self.settings.files.ssh.names.as_ref().is_none_or(|names| names.iter().any(|pattern| pattern.matches(host)))
+        self.settings.files.ssh.allows_name(host)
     }
 
     /// Whether the daemon is known to run on another machine or in another container, where process ids differ.

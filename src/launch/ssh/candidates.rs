@@ -37,7 +37,7 @@ pub(crate) fn exclude_untrusted_host_names(query: &HostQuery, ranking: &mut Rank
 
 /// Whether `[ssh] names` is unset or lists the host.
 pub(crate) fn is_name_allowed(query: &HostQuery, host: &HostView) -> bool {
-    query.settings.files.ssh.names.as_ref().is_none_or(|names| names.iter().any(|pattern| pattern.matches(&host.name)))
+    query.settings.files.ssh.allows_name(&host.name)
 }
 
 /// Returns the hosts to try, best first.

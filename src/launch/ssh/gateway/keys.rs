@@ -76,9 +76,7 @@ fn selectable_hosts<'t>(
     query: &HostQuery,
     table: &'t HostTable,
 ) -> Result<BTreeMap<&'t str, EffectiveConfig>, Failure> {
-    let names = query.settings.files.ssh.names.as_ref();
-    let is_trusted =
-        |host: &HostView| names.is_none_or(|names| names.iter().any(|pattern| pattern.matches(&host.name)));
+    let is_trusted = |host: &HostView| query.settings.files.ssh.allows_name(&host.name);
 
     let mut hosts = BTreeMap::new();
     for host in table

@@ -144,8 +144,7 @@ impl<'a> HostChooser<'a> {
     }
 
     fn is_host_name_trusted(&self, record: &SavedHostChoice) -> bool {
-        let names = self.query.settings.files.ssh.names.as_ref();
-        names.is_none_or(|names| names.iter().any(|pattern| pattern.matches(&record.name)))
+        self.query.settings.files.ssh.allows_name(&record.name)
     }
 
     /// Records a connection to `host`. Only a change of host counts as pending load.
