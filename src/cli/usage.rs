@@ -86,6 +86,14 @@ fn usage_failure(error: &Error, command: &Command, path: &str) -> Failure {
         return Failure::new(Exit::Usage, message, hint);
     }
 
+    // A stray word is probably part of a command, if one is accepted after `--`.
+    if error.kind() == ErrorKind::UnknownArgument
+        && !argument.starts_with('-')
+        && command.get_arguments().any(Arg::is_last_set)
+    {
+        return Failure::new(Exit::Usage, message, "put a command after --, and use --host NAME for a particular host");
+    }
+
     let suggestion = match error.kind() {
         ErrorKind::InvalidSubcommand => {
             let visible_subcommands = command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set());

@@ -46,6 +46,15 @@ fn unknown_option_suggests_closest_match() {
 }
 
 #[test]
+fn remote_command_needs_two_dashes() {
+    for arguments in ["ssh python3 train.py", "ssh node3 uptime", "ssh ada@ uptime"] {
+        check_rejected(arguments, 125, "unknown option or argument", "put a command after --");
+    }
+    check_rejected("ssh --stiky", 125, "unknown option or argument", "did you mean '--sticky'?");
+    check_rejected("ssh --frobnicate", 125, "unknown option or argument", "peermon ssh --help");
+}
+
+#[test]
 fn unknown_command_suggests_closest_match() {
     check_rejected("quer", 2, "peermon: unknown command 'quer'", "did you mean 'query'?");
     check_rejected("qeury -n 5", 2, "unknown command 'qeury'", "did you mean 'query'?");
