@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::cli::exit::{Exit, Failure};
 
-const SOURCE_EXTENSIONS: [&str; 6] = ["py", "c", "cpp", "f90", "R", "jl"];
+const SOURCE_EXTENSIONS: [&str; 10] = ["py", "c", "cc", "cpp", "cxx", "cu", "f", "f90", "r", "jl"];
 const ELF_SIGNATURE: &[u8] = b"\x7fELF";
 
 pub(super) fn reject_program(path: &Path) -> Result<(), Failure> {
@@ -23,7 +23,8 @@ fn is_program(path: &Path) -> bool {
     if !path.is_file() {
         return false;
     }
-    if path.extension().is_some_and(|extension| SOURCE_EXTENSIONS.iter().any(|known| extension == *known)) {
+    let extension = path.extension().unwrap_or_default();
+    if SOURCE_EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known)) {
         return true;
     }
 

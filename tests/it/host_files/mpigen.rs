@@ -389,9 +389,9 @@ fn program_is_not_replaced() {
     let sandbox = Sandbox::new();
     let path = |name: &str| sandbox.home.path().join(name);
     symlink("job", path("link")).unwrap();
-    for (name, text) in
-        [("sim.py", "print(1)\n"), ("job", "#!/bin/sh\n"), ("link", "#!/bin/sh\n"), ("a.out", "\x7fELF")]
-    {
+    let programs = [("job", "#!/bin/sh\n"), ("link", "#!/bin/sh\n"), ("a.out", "\x7fELF")];
+    let sources = ["sim.py", "a.cc", "a.cxx", "a.cu", "a.f", "a.F90", "a.R"].map(|name| (name, "source\n"));
+    for (name, text) in programs.into_iter().chain(sources) {
         fs::write(path(name), text).unwrap();
         check_failure(
             &sandbox.run_against(&daemon, &format!("mpigen -n 2 {name}")),
