@@ -13,6 +13,7 @@ pub mod deployment;
 pub mod edit;
 pub mod export;
 pub mod file;
+pub(crate) mod key_copy;
 mod lines;
 pub mod name_pattern;
 mod nearest;

@@ -78,7 +78,7 @@ impl Environment {
     }
 
     /// The user's `peermon` configuration directory.
-    fn user_config_dir(&self) -> Option<PathBuf> {
+    pub(super) fn user_config_dir(&self) -> Option<PathBuf> {
         self.config_folder.as_ref().map(|dir| dir.join("peermon"))
     }
 

@@ -12,7 +12,9 @@ use crate::config::paths::{DaemonPaths, DaemonScope};
 use crate::config::seeds::{self, HostAddress};
 use crate::config::valid_ips::{self, ValidIpsError};
 use crate::config::values::Port;
-use crate::config::{AllowedFileTypes, DaemonConfigSources, DaemonSettings, DefaultOrExplicitPath, FileWarning};
+use crate::config::{
+    AllowedFileTypes, DaemonConfigSources, DaemonSettings, DefaultOrExplicitPath, FileWarning, key_copy,
+};
 use crate::model::{ConfiguredProperties, FileInUse, NetworkList};
 use crate::os::fs::key_access::TrustedOwners;
 use crate::os::fs::secret::{self, SecretError};
@@ -177,7 +179,8 @@ pub fn load_valid_ips(
 /// The keys in `file`, or `None` if the default file is absent.
 pub fn load_keyring(file: &DefaultOrExplicitPath, trusted: TrustedOwners) -> Result<Option<Keyring>, ConfigFileError> {
     let path = file.path();
-    match (secret::read(path, trusted, |text| Keyring::parse(text).is_ok())?, file) {
+    let advice = key_copy::cluster_key_advice(path, trusted);
+    match (secret::read_with_advice(path, trusted, |text| Keyring::parse(text).is_ok(), advice.as_deref())?, file) {
         (Some(text), _) => {
             let keyring = Keyring::parse(&text).map_err(|error| ConfigFileError::Key { path: path.into(), error })?;
             Ok(Some(keyring))

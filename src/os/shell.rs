@@ -44,6 +44,13 @@ pub fn same_user_prefix() -> &'static str {
     if privileges::current_uid() == 0 && env::var_os("SUDO_USER").is_some() { "sudo " } else { "" }
 }
 
+/// A `mkdir` prefix for a command, if the file's directory is missing.
+#[must_use]
+pub fn mkdir_command_prefix(file: &Path, sudo: &str) -> String {
+    let missing_dir = file.parent().filter(|dir| !dir.as_os_str().is_empty() && !dir.exists());
+    missing_dir.map_or_else(String::new, |dir| format!("{sudo}mkdir -p {} && ", quote_path(dir)))
+}
+
 /// The command that appends `word` to `file` as a line, in the file's encoding. `word` is not quoted, so it must be
 /// safe in a shell. `sudo` is the prefix that writing to the file needs.
 #[must_use]

@@ -17,7 +17,9 @@ use crate::config::paths::DaemonScope;
 use crate::config::seeds::HostAddress;
 use crate::config::valid_ips::ValidIpsError;
 use crate::config::values::Port;
-use crate::config::{AllowedFileTypes, DefaultOrExplicitPath, FileSettings, FileWarning, NotRegularFile};
+use crate::config::{
+    AllowedFileTypes, DefaultOrExplicitPath, Environment, FileSettings, FileWarning, NotRegularFile, key_copy,
+};
 use crate::daemon::{self, ConfigFileError, file_error_hint, missing_key_hint, settings_error_hint};
 use crate::dns::TsigKey;
 use crate::model::NetworkList;
@@ -140,9 +142,13 @@ fn diagnose_dns_key(settings: &Path) -> Option<(String, String)> {
     let (settings, _) = FileSettings::read(settings).ok()?;
     let path = settings.dns.key_file?;
     let trusted = TrustedOwners::dns_timer()?;
+    let advice = key_copy::dns_key_advice(&path, trusted, &Environment::of_process());
 
-    match secret::read(&path, trusted, |text| TsigKey::parse(text).is_ok()) {
-        Ok(Some(_)) => diagnose_unreadable_file(&path, true, trusted),
+    match secret::read_with_advice(&path, trusted, |text| TsigKey::parse(text).is_ok(), advice.as_deref()) {
+        Ok(Some(_)) => {
+            let (problem, repair) = diagnose_unreadable_file(&path, true, trusted)?;
+            Some((problem, advice.unwrap_or(repair)))
+        }
         Err(
             error @ (SecretError::WrongOwner { fix: Some(_), .. } | SecretError::TooPermissive { fix: Some(_), .. }),
         ) => Some((error.to_string(), error.hint()?)),

@@ -200,12 +200,6 @@ struct SeedFixContext<'a> {
     are_silent_seeds_down: bool,
 }
 
-/// A `mkdir` prefix for the fix, if the file's directory is missing.
-fn mkdir_command_prefix(file: &Path, sudo: &str) -> String {
-    let missing_dir = file.parent().filter(|dir| !dir.as_os_str().is_empty() && !dir.exists());
-    missing_dir.map_or_else(String::new, |dir| format!("{sudo}mkdir -p {} && ", shell::quote_path(dir)))
-}
-
 /// Passes if all probed seeds answer, warns if only some do, and fails if none does. The special cases come first:
 /// there is no seed to probe, or something else explains the seeds' silence.
 fn evaluate_seeds(
@@ -223,7 +217,7 @@ fn evaluate_seeds(
         let append = shell::append_command("HOST", context.file, context.sudo);
         return DoctorCheck::Seeds.warn(
             format!("{file} lists no other host: after a restart, this host is isolated until a peer contacts it"),
-            format!("{}{append} && {reload_daemon_command}", mkdir_command_prefix(context.file, context.sudo)),
+            format!("{}{append} && {reload_daemon_command}", shell::mkdir_command_prefix(context.file, context.sudo)),
         );
     }
 

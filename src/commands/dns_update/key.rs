@@ -10,8 +10,8 @@ use std::path::Path;
 use super::args::DnsUpdateArgs;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::settings::LoadedSettings;
-use crate::config::FileSettings;
 use crate::config::paths::{DaemonPaths, DaemonScope};
+use crate::config::{FileSettings, key_copy};
 use crate::dns::{TsigKey, TsigKeyError};
 use crate::os::fs::key_access::{KeyKind, TrustedOwners};
 use crate::os::fs::secret::{self, SecretError};
@@ -30,8 +30,15 @@ pub(super) fn load_tsig_key(args: &DnsUpdateArgs, settings: &LoadedSettings) -> 
     };
     reject_inline_key(path)?;
 
+    let advice = if args.local_key.is_some() {
+        // A copy would not last, because BIND replaces its session key at every start.
+        Some("run this as root or as BIND's user; for any key but BIND's session key, use --key-file".to_owned())
+    } else {
+        key_copy::dns_key_advice(path, trusted, &settings.environment)
+    };
     let is_valid_tsig_key = |text: &str| TsigKey::parse(text).is_ok();
-    let text = secret::read(path, trusted, is_valid_tsig_key).map_err(|error| read_failure(&error))?;
+    let text = secret::read_with_advice(path, trusted, is_valid_tsig_key, advice.as_deref())
+        .map_err(|error| read_failure(&error))?;
     let Some(text) = text else {
         let message = format!("key file {} does not exist", path.display());
         let hint = if args.local_key.is_some() {
@@ -68,7 +75,7 @@ fn owner_of(path: &Path) -> Option<u32> {
 
 /// The timer's account, if `path` is the timer's key: that account owns it, or the system's settings name it.
 ///
-/// The error for a wrong owner then advises giving the file to that account. Giving it to the caller would break the
+/// The error for a wrong owner then advises giving the key to that account. Giving it to the caller would break the
 /// timer.
 fn timer_key_owners(path: &Path, settings: &LoadedSettings) -> Option<TrustedOwners> {
     let timer = TrustedOwners::dns_timer()?;

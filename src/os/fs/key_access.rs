@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use nix::unistd::{AccessFlags, access};
+
 use crate::os::process::privileges::{self, DAEMON_USER, DNS_USER};
 use crate::os::shell;
 
@@ -73,11 +75,21 @@ impl TrustedOwners {
     /// The command that installs a copy of the key, called FILE, as `path`.
     #[must_use]
     pub fn install_command(self, path: &Path) -> String {
+        format!("{} FILE {}", self.install_prefix(self.kind != KeyKind::Private), shell::quote_path(path))
+    }
+
+    /// The command that installs a copy of `source` as `path`.
+    #[must_use]
+    pub fn copy_command(self, source: &Path, path: &Path) -> String {
+        let needs_root = self.kind != KeyKind::Private || access(source, AccessFlags::R_OK).is_err();
+        format!("{} {} {}", self.install_prefix(needs_root), shell::quote_path(source), shell::quote_path(path))
+    }
+
+    fn install_prefix(self, needs_root: bool) -> String {
         let (owner, mode) = self.owner_and_mode();
-        let path = shell::quote_path(path);
-        if self.kind == KeyKind::Private {
-            return format!("{}install -m {mode:o} FILE {path}", shell::same_user_prefix());
+        if !needs_root {
+            return format!("{}install -m {mode:o}", shell::same_user_prefix());
         }
-        format!("{}install -o {} -m {mode:o} FILE {path}", shell::sudo_prefix(), owner.replace(':', " -g "))
+        format!("{}install -o {} -m {mode:o}", shell::sudo_prefix(), owner.replace(':', " -g "))
     }
 }

@@ -88,12 +88,23 @@ pub fn read(
     trusted: TrustedOwners,
     contains_key: fn(&str) -> bool,
 ) -> Result<Option<Zeroizing<String>>, SecretError> {
+    read_with_advice(path, trusted, contains_key, None)
+}
+
+/// Like [`read`], but an error gives `advice` instead of a command that changes the file's owner or mode.
+pub fn read_with_advice(
+    path: &Path,
+    trusted: TrustedOwners,
+    contains_key: fn(&str) -> bool,
+    advice: Option<&str>,
+) -> Result<Option<Zeroizing<String>>, SecretError> {
+    let repair = |owner| advice.map_or_else(|| trusted.repair_command(path, owner), str::to_owned);
     let to_unreadable_error = |error: io::Error| {
         let is_permission_denied = error.kind() == io::ErrorKind::PermissionDenied;
         let file = fs::symlink_metadata(path).ok().filter(|metadata| is_permission_denied && metadata.is_file());
         let fix = file.map(|metadata| {
             if privileges::current_uid() == trusted.uid {
-                trusted.repair_command(path, metadata.uid())
+                repair(metadata.uid())
             } else {
                 "this key belongs to a service; run the command with sudo".to_owned()
             }
@@ -123,7 +134,7 @@ pub fn read(
     let owner = metadata.uid();
     let fix = || {
         let text = read_content(path, &file).ok()?;
-        contains_key(&text).then(|| trusted.repair_command(path, owner))
+        contains_key(&text).then(|| repair(owner))
     };
     if owner != 0 && owner != trusted.uid {
         return Err(SecretError::WrongOwner { path: path.into(), owner, user: trusted.uid, fix: fix() });

@@ -1,5 +1,6 @@
 //! Setting up, diagnosing and upgrading a network.
 
+mod dns_key;
 mod doctor;
 mod invite;
 mod keygen;

@@ -106,14 +106,14 @@ fn missing_or_insecure_key_files_are_rejected() {
     let path = updater.write_key("k", "hmac-sha256", SECRET);
     for mode in [0o644, 0o640, 0o604] {
         fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
-        check_key_file("k.key", "is accessible to other users", "chmod 600 k.key");
+        check_key_file("k.key", "is accessible to other users", "install -m 600 ");
     }
     symlink(&path, home.join("link")).unwrap();
     check_key_file("link", "is a symbolic link", "the link's target");
     if getuid().is_root() {
         fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
         chown(&path, Some(12_345), None).unwrap();
-        check_key_file("k.key", "belongs to user 12345", "chown 0 k.key");
+        check_key_file("k.key", "belongs to user 12345", "install -m 600 ");
     }
     let missing_key_args = "--zone lab.test --local-key=no/session.key";
     check_rejected(&updater, missing_key_args, 2, "key file no/session.key does not exist", "update-policy local");
@@ -133,7 +133,7 @@ fn unreadable_key_file_is_rejected() {
     let mut command = sandbox.program("setpriv", "--reuid 12345 --regid 12345 --clear-groups --");
     command.arg(crate::command::binary()).args(["dns-update", "--zone", "lab.test", "--key-file"]).arg(&key);
     let outcome = command.output().unwrap().into();
-    check_failure(&outcome, 2, "cannot read", "chown 12345");
+    check_failure(&outcome, 2, "cannot read", "sudo install -o 12345 -m 600 ");
 }
 
 #[test]

@@ -52,3 +52,13 @@ fn ordinary_user_gets_working_advice() {
 fn cron_job_of_root_may_use_key_of_root() {
     check_scenario("cron_job_of_root");
 }
+
+#[test]
+fn name_server_keeps_its_key() {
+    check_scenario("key_of_name_server");
+}
+
+#[test]
+fn system_daemon_keeps_its_key() {
+    check_scenario("key_of_system_daemon");
+}

@@ -86,6 +86,58 @@ insecure_keys() {
     everything_works
 }
 
+# start_named [OPTION...]
+start_named() {
+    named -g -n 1 -c /tmp/named.conf "$@" &>"$LAB_DIR/named.log" &
+    named_pid=$!
+    eventually grep -q 'running$' "$LAB_DIR/named.log"
+}
+
+# make_copy COMMAND: runs the command line with which COMMAND suggests a copy of the key.
+make_copy() {
+    local advice
+    as_ada "$1" || true
+    advice=$(grep -o -m 1 'private copy: [^;]*' "$OUTPUT")
+    as_ada "${advice#*: }"
+}
+
+key_of_name_server() {
+    local key=/tmp/bind/peermon.key
+    install -D -g bind -m 640 /tmp/dns.key $key
+    install -d -o ada /tmp/ada
+    eventually as_ada 'peermon query'
+
+    make_copy "HOME=/tmp/ada peermon dns-update --key-file $key"
+    as_ada 'HOME=/tmp/ada peermon dns-update --key-file /tmp/ada/.config/peermon/dns.key'
+    make_copy "sudo peermon dns-update --key-file $key"
+    as_ada 'sudo peermon dns-update --key-file /etc/peermon/dns2.key'
+    keys_are_as_installed
+
+    for command in "$TIMER" 'sudo peermon '{dns-update,doctor} "$TIMER --key-file $key"; do
+        rm $DNS_KEY
+        [[ $command == *--key-file* ]] || peermon settings set dns.key_file $key
+        make_copy "$command"
+        peermon settings set dns.key_file $DNS_KEY
+        keys_are_as_installed
+    done
+    same "$(stat -c %U:%G:%a $key)" root:bind:640
+
+    kill "$named_pid"
+    eventually ended "$named_pid"
+    sed -i "/^key /,/^};/c include \"$key\";" /tmp/named.conf
+    rm "$LAB_DIR/named.log"
+    chown bind /tmp/zone*
+    start_named -u bind
+    everything_works
+}
+
+key_of_system_daemon() {
+    install -d -o ada /tmp/ada
+    make_copy "HOME=/tmp/ada peermon daemon --user --check --key-file $KEY"
+    as_ada 'HOME=/tmp/ada peermon daemon --user --check --key-file /tmp/ada/.config/peermon/gossip.key'
+    keys_are_as_installed
+}
+
 ordinary_user() {
     eventually as_ada 'peermon query'
     for command in 'peermon dns-update --dry-run' "peermon keygen --check $KEY"; do
@@ -121,8 +173,7 @@ options { directory "/tmp"; pid-file none; session-keyfile none; recursion no; d
 controls { };
 zone "lab.test" { type primary; file "zone"; allow-update { key peermon-key; }; };
 END
-named -g -n 1 -c /tmp/named.conf &>"$LAB_DIR/named.log" &
-eventually grep -q 'running$' "$LAB_DIR/named.log"
+start_named
 
 peermon settings set dns.zone lab.test
 peermon settings set dns.key_file $DNS_KEY
