@@ -15,7 +15,7 @@ use crate::cli::console::Console;
 use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::settings::{DaemonAnswer, LoadedSettings};
-use crate::client::{HostTable, Port};
+use crate::client::{Client, DaemonSelector, HostTable, Port};
 use crate::cluster::session::Keyring;
 use crate::cluster::session::pairing::JoinCode;
 use crate::config::paths::DaemonScope;
@@ -47,15 +47,18 @@ pub fn run(args: &InviteArgs, console: &Console) -> Result<Exit, Failure> {
         let hint = "run peermon doctor to find the cause";
         return Err(Failure::new(Exit::Failed, "this host has no address to advertise yet", hint));
     };
-    let ticket =
-        JoinTicket { network: status.network.clone(), keys: read_keys(&status, &diagnostics)?, machines: seeds };
-    let ticket = serde_json::to_vec(&ticket).expect("strings and addresses serialise");
+    let keys = read_keys(&status, &diagnostics)?;
+    let ticket = || {
+        let machines = current_seeds(&settings, &daemon, &seeds, console);
+        let ticket = JoinTicket { network: status.network.clone(), keys: keys.clone(), machines };
+        serde_json::to_vec(&ticket).expect("strings and addresses serialise")
+    };
 
     let gossip_port = Port::try_from(status.port).unwrap_or(Port::GOSSIP);
     let (listener, port) = listen(local_address.ip(), args.listen, gossip_port)?;
     let invitation = Invitation {
         code: JoinCode::generate(entropy::random_u64()),
-        ticket,
+        ticket: &ticket,
         max_uses: args.uses,
         expires_at: clock::now().after(Duration::from_secs(args.expire.into())),
         console,
@@ -66,6 +69,28 @@ pub fn run(args: &InviteArgs, console: &Console) -> Result<Exit, Failure> {
     let attempts = invitation.serve(&listener);
     drop(listener);
     exit_status(args, attempts)
+}
+
+/// The seeds for a host that joins now, which may include earlier joiners. `initial_seeds` fill the list, because a
+/// daemon that has just restarted knows no peers.
+fn current_seeds(
+    settings: &LoadedSettings,
+    daemon: &DaemonSelector,
+    initial_seeds: &[SocketAddr],
+    console: &Console,
+) -> Vec<SocketAddr> {
+    let Ok(answer) = settings.request(daemon, Client::hosts) else {
+        console.warn("the daemon does not answer; sending the seed hosts that it knew earlier");
+        return initial_seeds.to_vec();
+    };
+
+    let mut seeds = seed_addresses(&answer.reply);
+    for seed in initial_seeds {
+        if seeds.len() < MAX_SHARED_SEEDS && !seeds.contains(seed) {
+            seeds.push(*seed);
+        }
+    }
+    seeds
 }
 
 /// This host, followed by a few fresh peers.

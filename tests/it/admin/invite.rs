@@ -432,3 +432,45 @@ fn invite_fails_on_expiry_missing_key_or_busy_port() {
     check_failure(&inviter.sandbox.run("invite --listen 21288"), 2, "cannot listen on TCP port 21288", "--listen PORT");
     drop(occupied_port);
 }
+
+#[test]
+fn later_joiner_learns_of_earlier_one() {
+    if kernel::skip_without(Feature::PeerCredentials) {
+        return;
+    }
+    let inviter = Host::new(9, 1).with_key().with_daemon();
+    let (first, second) = (Host::new(9, 2).with_daemon(), Host::new(9, 3));
+    let invitation = inviter.invite("--uses 2");
+    first.join(&inviter.address, &invitation.code).expect_success();
+    inviter.wait_for("second host", || inviter.sandbox.run("query --all --count").stdout == "2\n");
+    second.join(&inviter.address, &invitation.code).expect_success();
+
+    drop(inviter);
+    let second = second.with_daemon();
+    second.wait_for("peer", || second.sandbox.run("query --all --output table").stdout.contains("host2"));
+}
+
+#[test]
+fn invitation_survives_daemon_restart() {
+    if kernel::skip_without(Feature::PeerCredentials) {
+        return;
+    }
+    let (mut inviter, peer) = (Host::new(10, 1).with_key().with_daemon(), Host::new(10, 2).with_daemon());
+    let invitation = inviter.invite("");
+    peer.join(&inviter.address, &invitation.code).expect_success();
+    invitation.wait_for_exit();
+    inviter.wait_for("second host", || inviter.sandbox.run("query --all --count").stdout == "2\n");
+
+    let invitation = inviter.invite("--uses 2");
+    let check_join = |joiner: Host| {
+        joiner.join("127.71.10.1", &invitation.code).expect_success();
+        let seeds = fs::read_to_string(joiner.config_path("machines.txt")).unwrap();
+        assert_eq!(seeds, format!("127.71.10.1:{GOSSIP_PORT}\n127.71.10.2:{GOSSIP_PORT}\n"));
+    };
+    drop(peer);
+    inviter.daemon = None;
+    check_join(Host::new(10, 3));
+
+    let _inviter = inviter.with_daemon();
+    check_join(Host::new(10, 4));
+}

@@ -33,8 +33,8 @@ const ERROR_BACKOFF: Duration = Duration::from_millis(100);
 /// An open invitation.
 pub(crate) struct Invitation<'a> {
     pub code: JoinCode,
-    /// The serialised ticket.
-    pub ticket: Vec<u8>,
+    /// Returns the serialised ticket for the next host.
+    pub ticket: &'a (dyn Fn() -> Vec<u8> + Sync),
     /// The number of hosts that may join.
     pub max_uses: u32,
     pub expires_at: Timestamp,
@@ -125,7 +125,7 @@ impl Invitation<'_> {
 
         let send_result = connection
             .send(&pairing_secret.key_confirmation())
-            .and_then(|()| connection.send_encrypted(&pairing_secret, &self.ticket));
+            .and_then(|()| connection.send_encrypted(&pairing_secret, &(self.ticket)()));
         let name = send_result.and_then(|()| connection.receive_encrypted(&pairing_secret));
         let name = name.ok().and_then(|name| String::from_utf8(name).ok()?.parse::<HostName>().ok());
 
