@@ -18,7 +18,7 @@ use super::settings::args::SettingsFileArgs;
 use super::settings::{SettingsFile, failure_from_write_error};
 use super::setup::append_missing_lines;
 use crate::admin::deploy::invitation::JoinTicket;
-use crate::admin::deploy::invitation::client::fetch_join_ticket;
+use crate::admin::deploy::invitation::client::{fetch_join_ticket, resolve};
 use crate::cli::console::Console;
 use crate::cli::daemon_commands;
 use crate::cli::exit::{Exit, Failure};
@@ -161,9 +161,12 @@ impl LocalDaemonConfig {
             None => prompt_for_code()?,
         };
 
-        let (mut connection, session_keys, ticket, peer_address) = fetch_join_ticket(&inviter.address, &code)?;
+        let addresses = resolve(&inviter.address)?;
+        let (mut connection, session_keys, ticket, peer_address) =
+            fetch_join_ticket(&inviter.address, &addresses, &code)?;
         self.keep_old_key(console)?;
-        let has_network_changed = self.save_join_ticket(&ticket, &inviter.address, peer_address)?;
+        let seeds = seed_lines(&ticket.machines, &inviter.address, &addresses, peer_address);
+        let has_network_changed = self.save_join_ticket(&ticket, &seeds)?;
 
         let name = gethostname().unwrap_or_default();
         // The confirmation is only informational; the key is already saved.
@@ -197,12 +200,7 @@ impl LocalDaemonConfig {
 
     /// Saves the inviter's seeds, network name and key, and returns whether the name changed. The key comes after the
     /// other two, so that an interrupted join can be repeated.
-    fn save_join_ticket(
-        &self,
-        ticket: &JoinTicket,
-        inviter: &HostAddress,
-        peer_address: SocketAddr,
-    ) -> Result<bool, Failure> {
+    fn save_join_ticket(&self, ticket: &JoinTicket, seeds: &[String]) -> Result<bool, Failure> {
         let invalid_ticket_error = || {
             Failure::new(
                 Exit::Failed,
@@ -215,19 +213,7 @@ impl LocalDaemonConfig {
         let keyring = Keyring::parse(&keys).map_err(|_| invalid_ticket_error())?;
         debug_assert!(keyring.has_secret_key());
 
-        let mut seeds: Vec<String> = ticket.machines.iter().map(ToString::to_string).collect();
-        // The ticket lists the inviter first, at its advertised address. If this host reached it at another address,
-        // put that one first, because it is known to work from here.
-        if let Some(first) = ticket.machines.first()
-            && first.ip().to_canonical() != peer_address.ip().to_canonical()
-        {
-            let inviter_seed = match inviter {
-                HostAddress::Address(address) => SocketAddr::new(address.ip(), first.port()).to_string(),
-                HostAddress::Name(name, _) => format!("{name}:{}", first.port()),
-            };
-            seeds.insert(0, inviter_seed);
-        }
-        append_missing_lines(self.seeds_path(), &seeds, || Ok(()))?;
+        append_missing_lines(self.seeds_path(), seeds, || Ok(()))?;
 
         let mut file = SettingsFile::open(&SettingsFileArgs { user: self.scope == DaemonScope::User, file: None })?;
         let has_network_changed = network != self.settings.network;
@@ -307,6 +293,35 @@ impl LocalDaemonConfig {
     }
 }
 
+/// The lines for the seed list. `inviter` resolved to `addresses`, and answered at `peer_address`.
+fn seed_lines(
+    ticket_seeds: &[SocketAddr],
+    inviter: &HostAddress,
+    addresses: &[SocketAddr],
+    peer_address: SocketAddr,
+) -> Vec<String> {
+    let mut seeds: Vec<String> = ticket_seeds.iter().map(ToString::to_string).collect();
+    // The ticket lists the inviter first, at its advertised address.
+    let Some(first) = ticket_seeds.first() else { return seeds };
+    let is_advertised = |address: &SocketAddr| address.ip().to_canonical() == first.ip().to_canonical();
+    let inviter_seed = match inviter {
+        HostAddress::Address(address) => SocketAddr::new(address.ip(), first.port()).to_string(),
+        HostAddress::Name(name, _) => format!("{name}:{}", first.port()),
+    };
+
+    if !is_advertised(&peer_address) {
+        // Put this address first, because it is known to work from here.
+        seeds.insert(0, inviter_seed);
+    } else if matches!(inviter, HostAddress::Name(..))
+        && addresses.iter().all(is_advertised)
+        && !first.ip().is_loopback()
+    {
+        // The name outlasts a DHCP lease. One with further addresses could change which address this host advertises.
+        seeds.push(inviter_seed);
+    }
+    seeds
+}
+
 /// Reads the code from stdin. On a terminal, prompts again after a typo.
 fn prompt_for_code() -> Result<JoinCode, Failure> {
     let hint = "run peermon invite on a member to get a code; for a network without a key, use ./install.sh --open --join \
@@ -332,4 +347,31 @@ fn prompt_for_code() -> Result<JoinCode, Failure> {
         }
     }
     Err(Failure::new(Exit::Usage, "invalid code", hint))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::Port;
+
+    /// The saved seeds, if the inviter answers at the first of `addresses`.
+    fn saved_seeds(advertised: &str, typed: &str, addresses: &[&str]) -> String {
+        let addresses: Vec<_> = addresses.iter().map(|ip| SocketAddr::new(ip.parse().unwrap(), 1289)).collect();
+        let inviter = HostAddress::parse(typed, Port::GOSSIP).unwrap();
+        seed_lines(&[advertised.parse().unwrap()], &inviter, &addresses, addresses[0]).join(" ")
+    }
+
+    #[test]
+    fn typed_name_is_saved_too() {
+        assert_eq!(saved_seeds("10.0.0.1:1288", "h0:1289", &["10.0.0.1"]), "10.0.0.1:1288 h0:1288");
+        assert_eq!(saved_seeds("10.0.0.1:1288", "h0", &["10.1.0.1"]), "h0:1288 10.0.0.1:1288");
+        assert_eq!(saved_seeds("10.0.0.1:1288", "10.0.0.1", &["10.0.0.1"]), "10.0.0.1:1288");
+    }
+
+    #[test]
+    fn name_that_affects_advertising_is_omitted() {
+        assert_eq!(saved_seeds("10.0.0.1:1288", "h0", &["10.0.0.1", "fd00::1"]), "10.0.0.1:1288");
+        assert_eq!(saved_seeds("10.1.0.1:1288", "h0", &["10.1.0.1", "10.0.0.1"]), "10.1.0.1:1288");
+        assert_eq!(saved_seeds("127.0.0.1:1288", "localhost", &["127.0.0.1"]), "127.0.0.1:1288");
+    }
 }

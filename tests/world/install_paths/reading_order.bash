@@ -213,6 +213,7 @@ private_installations_join() {
     host=node2 exits 0 './install.sh --uninstall --user'
     joins_after_mistakes './install.sh --user' 'peermon invite'
     host=node2 exits 0 'grep -x node3 ~/.config/peermon/machines.txt'
+    host=node2 exits 0 'grep -x node1:1288 ~/.config/peermon/machines.txt'
 }
 
 system_installations_join() {

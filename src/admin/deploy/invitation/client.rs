@@ -14,13 +14,14 @@ use crate::cluster::session::pairing::{JoinCode, Pairing, PairingError, PairingR
 use crate::config::seeds::HostAddress;
 use crate::os::{entropy, shell};
 
-/// Pairs with `inviter`. Returns the ticket and the inviter's address. The caller uses the returned connection and
-/// secret to confirm that it has joined.
+/// Pairs with `inviter` at one of its `addresses`. Returns the ticket and that address. The caller uses the returned
+/// connection and secret to confirm that it has joined.
 pub(crate) fn fetch_join_ticket(
     inviter: &HostAddress,
+    addresses: &[SocketAddr],
     code: &JoinCode,
 ) -> Result<(Connection, PairingSecret, JoinTicket, SocketAddr), Failure> {
-    let (stream, peer_address) = connect(inviter)?;
+    let (stream, peer_address) = connect(inviter, addresses)?;
     let mut connection = Connection::new(stream);
     let no_invitation_failure = |error: io::Error| {
         let hint = "check that peermon invite is running on that host, and use the port that it printed";
@@ -62,33 +63,39 @@ pub(crate) fn fetch_join_ticket(
 
 /// Whether `inviter` accepts connections. This does not count as a wrong code.
 pub(crate) fn is_inviting(inviter: &HostAddress) -> bool {
-    connect(inviter).is_ok()
+    resolve(inviter).is_ok_and(|addresses| connect(inviter, &addresses).is_ok())
 }
 
 /// The hint for a well-formed code that fails authentication.
 const REJECTED_CODE_HINT: &str = "check that the code is current and unused; if it is, the connection may have been intercepted, so copy the key \
  file with scp instead";
 
-fn connect(inviter: &HostAddress) -> Result<(TcpStream, SocketAddr), Failure> {
-    let (host, port) = match inviter {
+fn host_and_port(inviter: &HostAddress) -> (String, u16) {
+    match inviter {
         HostAddress::Address(address) => (address.ip().to_string(), address.port()),
         HostAddress::Name(name, port) => (name.to_string(), *port),
-    };
-    let addresses: Vec<SocketAddr> =
-        (host.as_str(), port).to_socket_addrs().map(Iterator::collect).map_err(|error| {
-            let hint = format!("check the name with getent hosts {}", shell::quote(&host));
-            Failure::new(Exit::Network, format_args!("cannot resolve {host} ({error})"), hint)
-        })?;
+    }
+}
 
+pub(crate) fn resolve(inviter: &HostAddress) -> Result<Vec<SocketAddr>, Failure> {
+    let (host, port) = host_and_port(inviter);
+    (host.as_str(), port).to_socket_addrs().map(Iterator::collect).map_err(|error| {
+        let hint = format!("check the name with getent hosts {}", shell::quote(&host));
+        Failure::new(Exit::Network, format_args!("cannot resolve {host} ({error})"), hint)
+    })
+}
+
+fn connect(inviter: &HostAddress, addresses: &[SocketAddr]) -> Result<(TcpStream, SocketAddr), Failure> {
     let mut last_error = io::Error::from(io::ErrorKind::AddrNotAvailable);
     let timeout = EXCHANGE_TIMEOUT / u32::try_from(addresses.len().max(1)).unwrap_or(1);
-    for address in addresses {
+    for &address in addresses {
         match TcpStream::connect_timeout(&address, timeout) {
             Ok(stream) => return Ok((stream, address)),
             Err(error) => last_error = error,
         }
     }
 
+    let (host, port) = host_and_port(inviter);
     let hint = format!(
         "run peermon invite on that host and allow TCP port {port} in its firewall, or copy the key file instead"
     );
