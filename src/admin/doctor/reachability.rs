@@ -172,11 +172,11 @@ pub(crate) fn check_seeds(input: &DoctorInput) -> Finding {
     })
 }
 
-/// Whether every seed that did not respond is a known host that is down.
+/// Whether no silent seed is known to be running. A seed that has long been off is unknown.
 fn are_silent_seeds_down(checkup: &Checkup, known_hosts: &HostTable) -> bool {
     checkup.seeds.iter().filter(|seed| seed.state == SeedState::Silent).all(|seed| {
         let hosts = find_hosts_by_name(&known_hosts.hosts, host_part_of_address(&seed.machine));
-        !hosts.is_empty() && hosts.iter().all(|host| !host.state.is_available())
+        hosts.iter().all(|host| !host.state.is_available())
     })
 }
 
@@ -244,16 +244,20 @@ fn evaluate_seeds(
         return DoctorCheck::Seeds.skip("the last peer has shut down, so the seed hosts cannot be tested");
     }
 
+    // Unresolved names do not count beside a silent seed, because a host that is off may lose its name.
+    let resolved_seeds: Vec<&SeedFinding> =
+        probed_seeds.iter().copied().filter(|seed| seed.state != SeedState::Unresolved).collect();
     let are_all_seeds_silent =
-        responding_count == 0 && failing_seeds.iter().all(|seed| seed.state == SeedState::Silent);
-    // Peers reach the first gossip port, yet no seed's reply arrives. Unless the seeds are known to be down, suspect
-    // the second port, which receives those replies, or a different key.
+        !resolved_seeds.is_empty() && resolved_seeds.iter().all(|seed| seed.state == SeedState::Silent);
+    // Peers reach the first gossip port, yet no seed's reply arrives. If a seed is known to be running, suspect the
+    // second port, which receives those replies, or a different key.
     if are_all_seeds_silent && checkup.peers.iter().any(|peer| peer.reach == Reachability::Reaches) {
+        let first = resolved_seeds[0];
+        let port = status.port;
         if context.are_silent_seeds_down {
-            return warn_about_down_seeds(&summary, first, status, context);
+            return warn_about_down_seeds(&summary, first, status, context, &open_ports_command(port));
         }
 
-        let port = status.port;
         let second_port = status.port.saturating_add(1);
         let mut message =
             format!("{summary}, although peers can reach UDP port {port}: replies to port {second_port} are blocked");
@@ -296,9 +300,14 @@ fn warn_about_down_seeds(
     seed: &SeedFinding,
     status: &DaemonStatus,
     context: &SeedFixContext<'_>,
+    open_ports_command: &str,
 ) -> Finding {
     let key_note = if status.keyed { ", or have returned with another key" } else { "" };
-    let mut fix = format!("if they are running: {}", suggest_seed_fix(seed, context));
+    let mut fix = format!(
+        "if they are running: {}; if that passes, replies to port {} may be blocked here: {open_ports_command}",
+        suggest_seed_fix(seed, context),
+        status.port.saturating_add(1)
+    );
     if !context.is_deployed_network {
         let file = shell::quote_path(context.file);
         fix = format!("add a host that stays on to {file} and {}; {fix}", context.reload_daemon_command);

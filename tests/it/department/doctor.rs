@@ -6,11 +6,14 @@ use serde_json::Value;
 use super::run;
 use crate::support::department;
 
-/// The result of the check `seeds`, if these are the seeds and all are silent.
+/// The result of the check `seeds`, if these are the seeds and none responds. The name `deleted` does not resolve.
 fn check_silent_seeds(seeds: &[&str]) -> Value {
     let mut state = department::state();
     let peer = state.table.hosts.iter().find(|host| host.name.short() == "ash").unwrap();
-    let silent_seed = |seed| SeedFinding { machine: format!("{seed}:1288"), state: SeedState::Silent };
+    let silent_seed = |seed: &&str| {
+        let state = if *seed == "deleted" { SeedState::Unresolved } else { SeedState::Silent };
+        SeedFinding { machine: format!("{seed}:1288"), state }
+    };
     state.checkup = Some(Checkup {
         private: false,
         settings: FileInUse::default(),
@@ -41,9 +44,24 @@ fn seeds_that_are_off_cause_a_warning() {
 }
 
 #[test]
-fn firewall_is_found_unless_all_seeds_are_off() {
-    for other_seed in ["birch", "stranger"] {
-        let result = check_silent_seeds(&["oak", other_seed]);
+fn forgotten_seed_causes_a_warning() {
+    let result = check_silent_seeds(&["oak", "stranger"]);
+    assert_eq!(result["verdict"], "warn", "{result}");
+    assert!(result["says"].as_str().unwrap().contains("another key"), "{result}");
+    // The name may be an alias of a running host.
+    assert!(result["fix"].as_str().unwrap().contains("port 1289"), "{result}");
+}
+
+#[test]
+fn seed_may_lose_its_name() {
+    assert_eq!(check_silent_seeds(&["192.0.2.16", "deleted"])["verdict"], "warn");
+    assert_eq!(check_silent_seeds(&["deleted"])["verdict"], "FAIL");
+}
+
+#[test]
+fn running_seed_reveals_the_firewall() {
+    for other_seed in ["oak", "stranger", "deleted"] {
+        let result = check_silent_seeds(&[other_seed, "birch"]);
         assert_eq!(result["verdict"], "FAIL", "{result}");
         assert!(result["says"].as_str().unwrap().contains("port 1289 are blocked"), "{result}");
     }
