@@ -139,10 +139,10 @@ fn lone_collector_hint(table: &HostTable) -> String {
     let peer_advice = if table.isolated && !is_loopback_only_host(table) {
         "run 'peermon doctor' to see why no peer answers"
     } else {
-        "add hosts with 'peermon invite'"
+        "run 'peermon invite' on a host of your lab and 'peermon join HOST' here"
     };
     let hint =
-        format!("this collector has no peers yet; {peer_advice}, or restart its daemon without -c or host.collector");
+        format!("this collector has no peers yet; {peer_advice}, or restart this daemon without -c or host.collector");
 
     if table.isolated && is_loopback_only_host(table) {
         return format!("{hint}; {LOOPBACK_ADVICE}");

@@ -100,15 +100,18 @@ fn option_h_prints_help() {
 }
 
 #[test]
-fn lone_collector_is_told_to_add_hosts() {
+fn lone_collector_is_told_to_join() {
     let daemon = FakeDaemon::with_hosts(vec![HostView { collector: true, ..host_with_load("watcher", 0.0, 4, 8) }]);
     let stderr = run_against(&daemon, "mpigen -i").stderr;
     let hint = stderr.split_once("hint: ").unwrap().1;
 
     let (advice, command) = hint.split_once("to add a worker on this machine: ").unwrap();
     let (first_remedy, second_remedy) = advice.split_once(", or ").unwrap();
-    assert!(first_remedy.contains("add hosts") && second_remedy.contains("-c or host.collector"), "{hint}");
-    assert!(advice.len() < 130 && command.contains("-f seeds --detach"), "{hint}");
+    assert!(
+        first_remedy.contains("'peermon join HOST' here") && second_remedy.contains("-c or host.collector"),
+        "{hint}"
+    );
+    assert!(advice.len() < 165 && command.contains("-f seeds --detach"), "{hint}");
 }
 
 #[test]
