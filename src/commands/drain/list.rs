@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::cli::down_hosts::is_down;
-use crate::cli::render::fold::CommonDomain;
+use crate::cli::render::fold::fold_with_domains;
 use crate::cli::render::{escape_to_one_line, table};
 use crate::cli::time;
 use crate::client::HostTable;
@@ -23,8 +23,8 @@ pub(super) fn is_listed(host: &HostView, table: &HostTable) -> bool {
     is_down(host, table) && !has_expired && drain.author != SHUTDOWN_DRAIN_AUTHOR
 }
 
-/// One line for each combination of reason, user and expiry.
-pub(super) fn render(hosts: &[&HostView], domain: CommonDomain<'_>) -> String {
+/// One line for each combination of reason, user and expiry. Names keep their domain, which `undrain` needs for ssh.
+pub(super) fn render(hosts: &[&HostView]) -> String {
     let mut groups: BTreeMap<_, (u64, Vec<&str>)> = BTreeMap::new();
     for host in hosts {
         let Some(drain) = drain_of(host) else { continue };
@@ -43,7 +43,7 @@ pub(super) fn render(hosts: &[&HostView], domain: CommonDomain<'_>) -> String {
             user,
             since,
             until.unwrap_or_else(|| "-".to_owned()),
-            domain.fold(names),
+            fold_with_domains(names),
         ]);
     }
     table::format_plain(&rows)

@@ -111,7 +111,7 @@ fn print_drained_hosts(host_args: &[String], local_daemon: &LocalDaemon, console
     let domain = CommonDomain::of(&table.hosts);
     let unknown_names = domain.fold(rows.iter().filter(|host| host.lacks_readings()).map(|host| host.name.as_str()));
     rows.retain(|host| list::is_listed(host, &table));
-    console.print(&list::render(&rows, domain))?;
+    console.print(&list::render(&rows))?;
 
     let down_names = domain.fold(rows.iter().filter(|host| !host.state.is_available()).map(|host| host.name.as_str()));
     if !down_names.is_empty() {

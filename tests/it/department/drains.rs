@@ -47,3 +47,17 @@ fn unknown_drain_is_not_taken_for_none() {
     let outcome = run(&department::restarted_daemon(), "drain --list").expect_success();
     assert!(line_with(&outcome.stderr, "possibly drained").contains("oak"), "{outcome:?}");
 }
+
+#[test]
+fn listed_hosts_can_be_undrained() {
+    let mut state = department::state();
+    let drained = state.table.hosts.iter().find(|host| host.name.short() == "lab-b12-03").unwrap().clone();
+    let neighbour = state.table.hosts.iter_mut().find(|host| host.name.short() == "lab-b12-04").unwrap();
+    *neighbour = HostView { id: neighbour.id, name: neighbour.name.clone(), address: neighbour.address, ..drained };
+    let daemon = department::serve(state);
+
+    let listing = run(&daemon, "drain --list").expect_success().stdout;
+    let hosts = line_with(&listing, "new disk").split_whitespace().last().unwrap();
+    assert_eq!(hosts, "lab-b12-[03-04].cs.example.edu");
+    run(&daemon, &format!("undrain {hosts}")).expect_success();
+}
