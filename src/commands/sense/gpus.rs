@@ -131,6 +131,7 @@ pub(super) fn supervise_gpu_reader(machine: &LocalMachine, proc_root: &Path, rep
     let mut retry_delay = RETRY_DELAY_MIN;
     let mut exit_if_idle = false;
     while has_gpus(machine) {
+        let started = Instant::now();
         match supervisor.run_reader(exit_if_idle) {
             Ok(ReaderExit::RequestPending) => {
                 retry_delay = RETRY_DELAY_MIN;
@@ -142,12 +143,18 @@ pub(super) fn supervise_gpu_reader(machine: &LocalMachine, proc_root: &Path, rep
                 exit_if_idle = supervisor.events.recv_timeout(IDLE_READING_INTERVAL).is_err();
             }
             Err(error) => {
+                retry_delay = delay_after_failure(retry_delay, started.elapsed());
                 log(format_args!("cannot read the GPUs: {error}; retrying in {} s", retry_delay.as_secs()));
                 supervisor.report_stuck_driver_for(retry_delay);
                 retry_delay = (retry_delay * 2).min(RETRY_DELAY_MAX);
             }
         }
     }
+}
+
+/// Restarts the backoff if the reader ran for long. On a server that is never idle, no reader exits normally.
+fn delay_after_failure(backoff: Duration, run_time: Duration) -> Duration {
+    if run_time >= RETRY_DELAY_MAX { RETRY_DELAY_MIN } else { backoff }
 }
 
 enum SupervisorEvent {
@@ -281,6 +288,13 @@ mod tests {
         let has_expired =
             |second: &u64| idle_timer.has_expired(start.after(Duration::from_secs(*second)), *second < active_until);
         (0..10_000).step_by(5).find(has_expired).unwrap()
+    }
+
+    #[test]
+    fn long_run_resets_the_backoff() {
+        let backoff = 8 * RETRY_DELAY_MIN;
+        assert_eq!(delay_after_failure(backoff, Duration::from_secs(3_599)), backoff);
+        assert_eq!(delay_after_failure(backoff, Duration::from_secs(3_600)), RETRY_DELAY_MIN);
     }
 
     #[test]
