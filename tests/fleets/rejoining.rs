@@ -86,3 +86,45 @@ fn host_rejoins_if_one_peer_remembers_it() {
     let elapsed = fleet.run_until(seconds(2.0), POLL_INTERVAL, Fleet::is_converged);
     assert!(elapsed.is_some(), "{} pairs missing", fleet.missing_pairs());
 }
+
+/// Longer than a host stays in the table at an interval of 20 s.
+const EXPIRY_SECONDS: f64 = 1_500.0;
+
+fn hellos_in_a_minute(fleet: &mut Fleet) -> u64 {
+    let hellos = |fleet: &Fleet| fleet.traffic_by_kind()["hello"].0;
+    let earlier_hellos = hellos(fleet);
+    hellos(fleet.run(seconds(60.0))) - earlier_hellos
+}
+
+#[test]
+fn search_ends_when_expired_host_returns() {
+    let mut fleet = converged_fleet(33, 4, 20.0, 0);
+    fleet.crash(3).run(seconds(EXPIRY_SECONDS)).start(3).run(seconds(60.0));
+    fleet.assert_converged();
+    assert_eq!(hellos_in_a_minute(&mut fleet), 0);
+}
+
+#[test]
+fn sleepers_meet_without_their_seed() {
+    let mut fleet = converged_fleet(3, 8, 20.0, 0);
+    for host in 4..8 {
+        fleet.set_seeds(host, &[0]).suspend(host);
+    }
+    for host in 0..4 {
+        fleet.crash(host);
+    }
+    fleet.run(seconds(EXPIRY_SECONDS)).resume(4).resume(5).resume(6).resume(7).run(seconds(5.0));
+    fleet.assert_converged();
+}
+
+#[test]
+fn sleepers_leave_the_search_to_others() {
+    let mut fleet = converged_fleet(35, 6, 20.0, 0);
+    fleet.suspend(2).suspend(3).run(seconds(10.0)).crash(4).crash(5).run(seconds(EXPIRY_SECONDS));
+    fleet.resume(2).resume(3).run(seconds(60.0));
+    fleet.assert_converged();
+
+    // Two peers retry each of two hosts every 0.9 s, and all four send a hello or two per interval.
+    let hellos = hellos_in_a_minute(&mut fleet);
+    assert!(hellos <= 2 * 2 * 67 + 4 * 2 * 4, "{hellos}");
+}

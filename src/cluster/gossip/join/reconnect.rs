@@ -51,6 +51,8 @@ struct AbsentHost {
     next_retry_at: Timestamp,
     /// Whether the initial stagger has been applied.
     is_first_retry_staggered: bool,
+    /// Whether it expired while this host slept.
+    has_expired_unseen: bool,
 }
 
 impl Reconnector {
@@ -73,6 +75,15 @@ impl Reconnector {
 
     /// Marks a host as absent unless it already is.
     pub fn mark_absent(&mut self, now: Timestamp, id: NodeId, address: SocketAddr) {
+        self.insert(now, id, address, false);
+    }
+
+    /// Remembers an expired host. It is already marked as absent, unless this host has slept.
+    pub fn mark_expired(&mut self, now: Timestamp, id: NodeId, address: SocketAddr) {
+        self.insert(now, id, address, true);
+    }
+
+    fn insert(&mut self, now: Timestamp, id: NodeId, address: SocketAddr, has_expired_unseen: bool) {
         if self.absent_hosts.contains_key(&address) {
             return;
         }
@@ -87,8 +98,16 @@ impl Reconnector {
             self.absent_hosts.remove(&oldest);
         }
 
-        self.absent_hosts
-            .insert(address, AbsentHost { id, absent_since: now, next_retry_at: now, is_first_retry_staggered: false });
+        self.absent_hosts.insert(
+            address,
+            AbsentHost {
+                id,
+                absent_since: now,
+                next_retry_at: now,
+                is_first_retry_staggered: false,
+                has_expired_unseen,
+            },
+        );
         self.deadline = Some(now);
     }
 
@@ -176,6 +195,11 @@ fn next_assignment_check(now: Timestamp, retry_delay: Duration) -> Timestamp {
 /// joined after it disappeared are skipped, because they cannot remember it.
 fn local_rank_among_reconnectors(cx: &GossipContext, absent: AbsentHost) -> Option<usize> {
     let ring = &cx.live_set.responsive_ids;
+    // After a long sleep every peer seems new, so each woken host would retry every host that is off.
+    if absent.has_expired_unseen && ring.len() > 1 {
+        return None;
+    }
+
     let first_successor_index = ring.partition_point(|id| *id < absent.id);
     let successors = ring[first_successor_index..].iter().chain(&ring[..first_successor_index]).copied();
     let joined_before_absence = |id: &NodeId| {

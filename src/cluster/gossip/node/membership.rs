@@ -23,6 +23,12 @@ impl Node {
         let previous = std::mem::replace(&mut self.live_set, live_set);
 
         for id in changes.expired_hosts {
+            if self.roster.is_verified(id)
+                && let Some(address) = self.roster.socket_of(id)
+                && self.context(now).live_host_at(address).is_none()
+            {
+                self.components.reconnector.mark_expired(now, id, address);
+            }
             self.remove_host_and_session(id);
         }
         self.out.extend(changes.events.into_iter().map(NodeOutput::Event));

@@ -45,8 +45,8 @@ pub(crate) struct LiveSet {
 /// A host's state at the last refresh.
 #[derive(Clone, Copy, Debug, Default)]
 struct TrackedState {
-    /// Whether it is suspect, dead or has left.
-    is_absent: bool,
+    /// Whether it is suspect, dead or has left. `None` until that has been reported.
+    is_absent: Option<bool>,
     /// The last logged state.
     logged_state: Option<HostState>,
 }
@@ -57,7 +57,7 @@ pub(crate) struct MembershipChanges {
     /// Expired hosts to remove from the table.
     pub expired_hosts: Vec<NodeId>,
     pub events: Vec<Event>,
-    /// Hosts that became absent (true) or returned (false).
+    /// Hosts that became absent (true), or appeared or returned (false).
     pub absence_changes: Vec<(NodeId, bool)>,
 }
 
@@ -161,8 +161,8 @@ impl LiveSet {
             }
 
             let is_absent = matches!(state, HostState::Suspect | HostState::Left | HostState::Dead);
-            if tracked_state.is_absent != is_absent && id != local_id {
-                tracked_state.is_absent = is_absent;
+            if tracked_state.is_absent != Some(is_absent) && id != local_id {
+                tracked_state.is_absent = Some(is_absent);
                 changes.absence_changes.push((id, is_absent));
             }
             live_set.tracked_states.push((id, tracked_state));
