@@ -49,7 +49,8 @@ fn check_page_with_setup(name: &str, setup_script: &str) {
 
 #[test]
 fn admin_guide_examples_run() {
-    check_page("admin.md");
+    // The key rotation keeps its copies in /root.
+    check_page_with_setup("admin.md", "mount -t tmpfs -o mode=700 tmpfs /root");
 }
 
 #[test]
