@@ -26,9 +26,12 @@ const RATE_LIMIT_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// The requests in flight to one host.
 const IN_FLIGHT_PER_HOST_MAX: usize = 32;
 
-/// The size limit for all snapshots of one query: several times the largest snapshot. Hosts that do not fit count as
-/// silent.
+/// The size limit for all snapshots of one query. Hosts that do not fit count as silent.
 const QUERY_BYTES_MAX: usize = 4 << 20;
+
+/// The size limit for one snapshot, so that one host's claim leaves room for the others. A larger snapshot could not be
+/// fetched within [`QUERY_TIMEOUT`] anyway.
+const SNAPSHOT_BYTES_MAX: usize = 2 << 20;
 
 #[derive(Clone, Debug)]
 pub(super) struct Query {
@@ -110,7 +113,7 @@ impl Query {
         let start = chunk.offset as usize;
         let total = chunk.total as usize;
         if transfer.serial.is_none() {
-            if total > QUERY_BYTES_MAX - self.allocated_bytes {
+            if total > SNAPSHOT_BYTES_MAX || total > QUERY_BYTES_MAX - self.allocated_bytes {
                 self.transfers.remove(&host);
                 return;
             }

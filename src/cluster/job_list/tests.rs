@@ -4,7 +4,7 @@ use super::merge::JobListBuilder;
 use super::snapshot::{LocalJob, LocalJobs};
 use super::*;
 use crate::model::job::{JobId, JobList, JobState, Resources, WaitReason};
-use crate::model::job_list::{CHUNK_BYTES_MAX, ChunkRequest, JobGroupAttributes, JobScope, SNAPSHOT_JOBS_MAX};
+use crate::model::job_list::{CHUNK_BYTES_MAX, Chunk, ChunkRequest, JobGroupAttributes, JobScope, SNAPSHOT_JOBS_MAX};
 use crate::model::{HostName, SeededRng};
 use crate::wire::job_list::{decode_snapshot, encode_snapshot};
 
@@ -196,6 +196,44 @@ fn chunks_of_different_snapshots_are_not_mixed() {
         asker.receive(now, id, JobListMessage::Reply(chunk), |_, _| panic!("a reply takes no snapshot"));
     }
     assert_eq!(asker.poll(now.after(QUERY_TIMEOUT)).1, [(5, EncodedSnapshotsByHost::new())]);
+}
+
+/// Whether a host with a small snapshot is listed after other hosts have claimed snapshots of these sizes.
+fn is_listed_after_claims(claimed_totals: &[u32]) -> bool {
+    let now = Timestamp::ZERO;
+    let hosts: Vec<NodeId> = (0..=claimed_totals.len() as u64).map(NodeId::from_u64).collect();
+    let mut query = Query::new(now, 5, viewer("ada", JobScope::All), hosts.clone());
+    query.send_requests(now, hosts.len(), &mut |_, _| true);
+
+    let first_chunk = |total| Chunk { query: 5, serial: 1, total, offset: 0, bytes: vec![0] };
+    for (host, total) in hosts[1..].iter().zip(claimed_totals) {
+        query.receive(now, *host, &first_chunk(*total));
+    }
+    query.receive(now, hosts[0], &first_chunk(1));
+    query.snapshots.contains_key(&hosts[0])
+}
+
+#[test]
+fn one_claim_cannot_silence_other_hosts() {
+    for total in [2 << 20, 4 << 20, u32::MAX] {
+        assert!(is_listed_after_claims(&[total]), "{total}");
+    }
+}
+
+#[test]
+fn query_memory_is_bounded() {
+    assert!(is_listed_after_claims(&[1 << 20; 3]));
+    assert!(!is_listed_after_claims(&[1 << 20; 4]));
+}
+
+#[test]
+fn replies_to_one_host_are_limited() {
+    let mut host = JobListEndpoint::new(Timestamp::ZERO);
+    let answer = |query| {
+        let request = JobListMessage::Request(first_request(query));
+        host.receive(Timestamp::ZERO, NodeId::from_u64(1), request, |_, _| (HostJobs::default(), 0))
+    };
+    assert_eq!((0..1_000).filter_map(answer).count(), PER_HOST_DATAGRAM_RATE.burst as usize);
 }
 
 #[test]
