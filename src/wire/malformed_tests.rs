@@ -3,7 +3,7 @@
 use super::datagram::{DecodeError, decode, encode};
 use super::limits::PLAINTEXT_LEN_MAX;
 use super::samples::{self, decode_hex, id, known_versions_for_ids, record_batch_message};
-use crate::model::{Age, Endpoint, HostMetadata, Message, Record, Urgency};
+use crate::model::{Age, Endpoint, HostMetadata, Message, OriginProof, Record, SessionId, Urgency};
 
 #[track_caller]
 fn assert_rejected(message: &Message, case: &str) {
@@ -57,6 +57,17 @@ fn out_of_range_values_are_rejected() {
     assert_rejected(&range_request(2, 4, &[5]), "a host after the range");
     assert_rejected(&range_request(2, 4, &[3, 3]), "one host twice in a range");
     assert_rejected(&range_request(2, 4, &[4, 3]), "an unsorted range");
+}
+
+#[test]
+fn session_not_derived_from_key_is_rejected() {
+    let session = SessionId::from_public_key(&[1; 32]);
+    let proof = |key| Some(Box::new(OriginProof { key, base: 0, anchor: [0; 7], signature: [0; 64] }));
+    for (signed, is_valid) in [(proof([1; 32]), true), (proof([2; 32]), false), (None, false)] {
+        let metadata = HostMetadata { session, signed, ..samples::metadata() };
+        let message = record_batch_message(vec![Record::Card(Box::new(metadata))]);
+        assert_eq!(decode(&encode(&message, PLAINTEXT_LEN_MAX)[0]).is_ok(), is_valid, "{message:?}");
+    }
 }
 
 #[test]

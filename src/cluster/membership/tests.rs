@@ -216,3 +216,49 @@ fn sampling_interval_is_about_two_seconds() {
     let longest = pair.samples.windows(2).map(|window| window[1].since(window[0])).max().unwrap();
     assert!(longest <= Duration::from_secs(2) + ONE_MILLISECOND, "{longest:?}");
 }
+
+#[test]
+fn messages_wait_for_a_welcome() {
+    let mut pair = HostPair::converged();
+    let id = NodeId::from_u64(7);
+    let address = (ipv4_address(7), PORT).into();
+    let session = crate::model::SessionId::from_entropy(7);
+    pair.hosts[0].add_member(pair.now, Member { id, address, session, key_ids: Vec::new(), key: None });
+
+    pair.hosts[0].send(Destination::Member(id), Message::Ping { token: 7 });
+    pair.run_actions(0);
+    let sent = pair.sent.iter().filter(|(_, sent)| sent.to == address).map(|(_, sent)| &sent.content);
+    assert_eq!(sent.collect::<Vec<_>>(), [&TransmitContent::Hello]);
+}
+
+#[test]
+fn reload_excludes_a_peer() {
+    let other_key = Keyring::for_open_network("other");
+    let same_key = Keyring::for_open_network("lab");
+    let only_itself = NetworkList::new(vec![ipv4_address(1).into()]);
+    for (keyring, allowlist, reason, host_count) in [
+        (other_key, NetworkList::default(), RejectReason::UnknownKey, 2),
+        (same_key, only_itself, RejectReason::Address, 1),
+    ] {
+        let mut pair = HostPair::converged();
+        let ping = pair.ping();
+        pair.hosts[1].reload(pair.now, keyring, allowlist, Body::default());
+
+        let from = (ipv4_address(0), PORT + 1).into();
+        let outcome = pair.hosts[1].receive_datagram(pair.now, from, None, Duration::ZERO, &ping);
+        assert_eq!(outcome, ReceiveOutcome::Rejected(reason));
+        assert_eq!(pair.hosts[1].hosts(pair.now).len(), host_count);
+    }
+}
+
+#[test]
+fn clock_jump_ends_the_session() {
+    let mut pair = HostPair::converged();
+    let ping = pair.ping();
+    pair.hosts[1].handle_input(pair.now, NodeInput::ClockJumped { unix_seconds: 1_790_000_100 });
+    pair.run_actions(1);
+
+    let from = (ipv4_address(0), PORT + 1).into();
+    let outcome = pair.hosts[1].receive_datagram(pair.now, from, None, Duration::ZERO, &ping);
+    assert_eq!(outcome, ReceiveOutcome::Rejected(RejectReason::DecryptionFailed));
+}

@@ -34,6 +34,8 @@ mod rejects;
 mod seal;
 mod senders;
 mod strays;
+#[cfg(test)]
+mod tests;
 mod window;
 
 use std::net::{IpAddr, SocketAddr};

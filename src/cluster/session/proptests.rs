@@ -15,30 +15,30 @@ use crate::wire::limits::HOSTS_MAX;
 /// Cases per property.
 const PROPTEST_CASES: u32 = if cfg!(feature = "full-tests") { 1_000 } else { 50 };
 
-const NOW: Timestamp = Timestamp::ZERO;
+pub(super) const NOW: Timestamp = Timestamp::ZERO;
 
 /// Host number `number`, with no peers.
-fn session(number: u64) -> Session {
+pub(super) fn session(number: u64) -> Session {
     let keyring = Keyring::for_open_network("lab");
     Session::new(NOW, "lab", keyring, NetworkList::default(), DATAGRAM_LEN_DEFAULT, SessionId::from_entropy(number))
 }
 
-fn address(number: u32) -> SocketAddr {
+pub(super) fn address(number: u32) -> SocketAddr {
     (Ipv4Addr::from(0x0a00_0000 + number), 1288).into()
 }
 
 /// The member described by the metadata of host `number`.
-fn member(number: u32, session: SessionId) -> Member {
+pub(super) fn member(number: u32, session: SessionId) -> Member {
     let key_ids = Keyring::for_open_network("lab").key_ids();
     Member { id: NodeId::derive(address(number).ip(), 1288, 0), address: address(number), session, key_ids, key: None }
 }
 
 /// A heartbeat datagram for a member.
-fn heartbeat(sender: &mut Session, receiver: &Member) -> Vec<u8> {
+pub(super) fn heartbeat(sender: &mut Session, receiver: &Member) -> Vec<u8> {
     message_to(sender, receiver, &Message::Heartbeat)
 }
 
-fn message_to(sender: &mut Session, receiver: &Member, message: &Message) -> Vec<u8> {
+pub(super) fn message_to(sender: &mut Session, receiver: &Member, message: &Message) -> Vec<u8> {
     sender.add_member(NOW, receiver.clone());
     let sealed = sender.seal(NOW, &Destination::Member(receiver.id), message).unwrap();
     sealed.datagrams.into_iter().next().unwrap()
@@ -281,12 +281,12 @@ proptest! {
 }
 
 /// A host that signs its records.
-fn signing_session(seed: u8) -> Session {
+pub(super) fn signing_session(seed: u8) -> Session {
     let keys = SessionKeys::generate([seed; 32], true);
     Session::new(NOW, "lab", Keyring::for_open_network("lab"), NetworkList::default(), DATAGRAM_LEN_DEFAULT, keys)
 }
 
-fn member_with_key(number: u32, session: &Session) -> Member {
+pub(super) fn member_with_key(number: u32, session: &Session) -> Member {
     Member { key: session.public_key(), ..member(number, session.id()) }
 }
 
