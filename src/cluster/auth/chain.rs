@@ -158,4 +158,10 @@ mod tests {
         assert!(published_hash.verify(keys.session(), end, &HashLink::default()).is_none());
         assert_ne!(HashChain::new(&keys, 6, 100).anchor_sequence_and_hash(), chain.anchor_sequence_and_hash());
     }
+
+    #[test]
+    fn verification_hashes_at_most_one_chain() {
+        let anchor = DisclosedChainHash { sequence: 100, link: HashLink::default() };
+        assert_eq!([1_124, 1_125].map(|sequence| anchor.hash_distance(sequence)), [Some(HASH_CHAIN_LENGTH), None]);
+    }
 }

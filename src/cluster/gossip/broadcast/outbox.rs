@@ -152,4 +152,15 @@ mod tests {
             }
         }
     }
+
+    #[test]
+    fn overflow_is_dropped() {
+        let message = Message::Ping { token: 7 };
+        let capacity = QUEUE_BYTES_MAX / message.memory_usage();
+        let mut outbox = Outbox::default();
+        for _ in 0..=capacity {
+            outbox.push(Timestamp::ZERO, Urgency::Urgent, Destination::Member(NodeId::from_u64(2)), message.clone());
+        }
+        assert_eq!(outbox.take_all(Timestamp::ZERO).len(), capacity);
+    }
 }

@@ -1,13 +1,14 @@
-//! Timing tests for the samples between reports, and for the detection of a duplicate id.
+//! Tests of the local host's timers, rate limits and hash chain.
 
 use std::time::Duration;
 
+use crate::cluster::auth::SessionKeys;
 use crate::cluster::gossip::Settings;
 use crate::cluster::gossip::context::fixture::Fixture;
 use crate::cluster::gossip::context::{Effect, Effects, GossipContext};
 use crate::cluster::gossip::local::LocalHost;
 use crate::cluster::gossip::test_records::{identity, session};
-use crate::model::{LocalSample, SeededRng};
+use crate::model::{LocalSample, Record, SeededRng};
 
 /// Runs a host for ten minutes while other events wake it every 0.4 s. Returns the number of its samples and of its own
 /// wake-ups.
@@ -69,4 +70,49 @@ fn duplicate_id_outlasts_the_latest_conflict() {
     assert!(host.has_duplicate_id());
     host.tick(&at(591), &mut rng, &mut out);
     assert!(!host.has_duplicate_id());
+}
+
+#[test]
+fn forced_changes_are_rate_limited() {
+    let fixture = Fixture::new(1);
+    let cx = GossipContext { now: fixture.now.after(Duration::from_secs(5)), ..fixture.context() };
+    let effects_of_ten = |action: &dyn Fn(&mut LocalHost, &mut Effects), is_counted: fn(&Effect) -> bool| {
+        let mut host = LocalHost::new(fixture.now, identity(0), session(0).into(), 1, cx.settings.interval);
+        let mut out = Effects::new();
+        (0..10).for_each(|_| action(&mut host, &mut out));
+        out.into_iter().filter(is_counted).count()
+    };
+
+    let is_new_session = |effect: &Effect| *effect == Effect::GenerateSession;
+    assert_eq!(effects_of_ten(&|host, out| host.replace_session(&cx, out), is_new_session), 1);
+    assert_eq!(effects_of_ten(&|host, out| host.change_id(&cx, out), is_new_session), 1);
+
+    let is_new_record = |effect: &Effect| matches!(effect, Effect::StoreLocalRecord(_));
+    assert_eq!(effects_of_ten(&|host, out| host.supersede_version(&cx, host.version, out), is_new_record), 3);
+
+    let is_report = |effect: &Effect| matches!(effect, Effect::SendReport(_));
+    let has_just_reported = fixture.context();
+    let ask = |host: &mut LocalHost, out: &mut Effects| host.handle_liveness_request(&has_just_reported, host.id, out);
+    assert_eq!(effects_of_ten(&ask, is_report), 8);
+}
+
+#[test]
+fn exhausted_chain_is_replaced() {
+    let fixture = Fixture::new(1);
+    let cx = fixture.context();
+    let mut host = LocalHost::new(cx.now, identity(0), SessionKeys::generate([1; 32], true), 1, cx.settings.interval);
+    let mut out = Effects::new();
+    for _ in 0..1_023 {
+        host.publish_sample(&cx, LocalSample::default(), &mut out);
+    }
+
+    let mut chain_bases = Vec::new();
+    for effect in out {
+        match effect {
+            Effect::StoreLocalRecord(Record::Card(metadata)) => chain_bases.push(metadata.signed.unwrap().base),
+            Effect::StoreLocalRecord(Record::Report(report)) => assert!(report.link.is_some(), "{report:?}"),
+            _ => {}
+        }
+    }
+    assert_eq!(chain_bases, [0, 1_022]);
 }

@@ -16,6 +16,8 @@ mod membership;
 #[cfg(test)]
 mod proptests;
 mod queries;
+#[cfg(test)]
+mod tests;
 mod verification;
 
 use std::net::{IpAddr, SocketAddr};

@@ -475,4 +475,18 @@ mod tests {
         };
         assert_eq!((1..9).filter(is_echoed).collect::<Vec<_>>(), [1, 2, 3, 6, 7, 8]);
     }
+
+    #[test]
+    fn validations_and_held_records_are_bounded() {
+        let fixture = Fixture::new(3);
+        let held = StoredRecord { created_at: fixture.now, record: Box::new(restarted_metadata(&fixture, 1)) };
+        let mut validator = AddressValidator::default();
+        for port in 0..5_000 {
+            let address = SocketAddr::from(([192, 0, 2, 1], port));
+            validator.start_address_validation(fixture.now, address, Some(held.clone()), &mut Effects::new());
+        }
+
+        let held_count = validator.validations.values().filter(|validation| validation.metadata.is_some()).count();
+        assert_eq!((validator.validations.len(), held_count), (VALIDATIONS_MAX, PENDING_METADATA_MAX));
+    }
 }

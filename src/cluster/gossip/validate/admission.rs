@@ -128,4 +128,12 @@ mod tests {
         assert_eq!(admission(&fixture, &departure(endpoint(77).id()), Duration::ZERO), AdmissionDecision::Denied);
         assert_eq!(admission(&fixture, &departure(fixture.id(1)), Duration::ZERO), AdmissionDecision::Granted);
     }
+
+    #[test]
+    fn stored_id_keeps_its_address() {
+        let fixture = Fixture::new(3);
+        let colliding = HostMetadata { id: fixture.id(1), ..metadata(77, NEXT_VERSION, Body::default()) };
+        let decision = admission(&fixture, &Record::Card(Box::new(colliding)), Duration::ZERO);
+        assert!(matches!(decision, AdmissionDecision::RejectedUntil(_)));
+    }
 }

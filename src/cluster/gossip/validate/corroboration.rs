@@ -380,4 +380,19 @@ mod tests {
             assert!(host_verifier.try_consume_confirmation_quota(&fixture.context(), second));
         }
     }
+
+    #[test]
+    fn handshakes_are_rate_limited() {
+        let (mut fixture, id) = fixture();
+        let (mut host_verifier, mut validator, mut out) = host_verifier(&fixture);
+        host_verifier.start_verification(&fixture.context(), &mut validator, id, false, &mut out);
+        fixture.advance_millis(1_000);
+        assert!(host_verifier.rate_limit.try_take_many(fixture.now, HANDSHAKE_BURST_MAX));
+
+        for (millis, expected_hellos) in [(0, 0), (15, 1)] {
+            fixture.advance_millis(millis);
+            host_verifier.tick(&fixture.context(), &mut validator, &mut out);
+            assert_eq!(out.len(), expected_hellos);
+        }
+    }
 }

@@ -316,6 +316,12 @@ impl RecordVerifier {
         }
     }
 
+    /// Uses up the full budget of `source`, which would otherwise take a million hashes.
+    #[cfg(test)]
+    pub fn exhaust_hash_budget(&mut self, now: Timestamp, source: RecordSource<'_>) {
+        assert!(self.try_consume_hash_budget(now, source, HASH_BUDGET_MAX));
+    }
+
     fn try_consume_hash_budget(&mut self, now: Timestamp, source: RecordSource<'_>, hashes: u32) -> bool {
         if self.hash_budgets_by_sender.len() >= RATE_LIMITED_MEMBERS_MAX
             && !self.hash_budgets_by_sender.contains_key(&source.confirming_peer)

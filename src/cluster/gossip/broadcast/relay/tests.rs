@@ -1,5 +1,7 @@
 use super::*;
 use crate::cluster::gossip::context::fixture::Fixture;
+use crate::cluster::gossip::test_records::metadata;
+use crate::model::Body;
 
 /// A relay and its dependencies.
 struct RelayHarness {
@@ -253,4 +255,32 @@ fn unvalidated_metadata_does_not_block_other_records() {
     );
     harness.fixture.advance_millis(100);
     assert!(harness.tick().iter().all(|(_, message)| host_ids_in_records(message).contains(&id)));
+}
+
+#[test]
+fn unverified_host_is_not_relayed() {
+    for urgency in [Urgency::Routine, Urgency::Urgent] {
+        let mut harness = RelayHarness::new();
+        let fixture = &mut harness.fixture;
+        let mut restarted = metadata(fixture.host_number(20), Version { incarnation: 1, sequence: 2 }, Body::default());
+        restarted.session = SessionId::from_entropy(99);
+        fixture.roster.merge(fixture.now, fixture.now, Record::Card(Box::new(restarted)));
+
+        harness.receive_relay_request(20, urgency);
+        harness.fixture.advance_millis(5_000);
+        assert_eq!(harness.tick(), [], "{urgency:?}");
+    }
+}
+
+#[test]
+fn origin_cannot_widen_the_group() {
+    let mut harness = RelayHarness::new();
+    harness.fixture.live_set.prefix_bits = 2;
+    let widest_group = harness.group_of(0);
+    harness.fixture.live_set.prefix_bits = 3;
+
+    let record_ref = RecordRef::from_record(&harness.report(39));
+    harness.relay.enqueue_for_relaying(&harness.fixture.context(), None, 0, Urgency::Routine, &[record_ref]);
+    harness.fixture.advance_millis(5_000);
+    assert_eq!(harness.tick().into_iter().map(|(id, _)| id).collect::<Vec<_>>(), widest_group);
 }
