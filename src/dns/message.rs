@@ -536,6 +536,31 @@ mod tests {
         }
     }
 
+    #[test]
+    fn cached_answer_is_rejected() {
+        let mut response = Message::from_octets(query_and_response().1).unwrap();
+        response.header_mut().set_aa(false);
+        let result = read_address_records(&response, &owner(), server(), &mut AddressRecordSets::default());
+        assert!(matches!(result, Err(DnsError::NotAuthoritative { .. })), "{result:?}");
+    }
+
+    #[test]
+    fn unsigned_response_must_match_the_request() {
+        let key = key();
+        let query = |id, rtype, key| build_query(id, (&owner(), rtype), EdnsMode::Enabled, key, NOW).unwrap();
+        let sent = Message::from_octets(query(7, Rtype::A, None).bytes).unwrap();
+        let response = MessageBuilder::new_vec().start_answer(&sent, Rcode::NOERROR).unwrap().finish();
+        let is_accepted = |request: DnsRequest, bytes: &[u8]| {
+            matches!(request.classify_response(bytes, server(), NOW), DnsReply::Response(_))
+        };
+
+        assert!(is_accepted(query(7, Rtype::A, None), &response));
+        assert!(!is_accepted(query(8, Rtype::A, None), &response), "another id");
+        assert!(!is_accepted(query(7, Rtype::AAAA, None), &response), "another question");
+        assert!(!is_accepted(query(7, Rtype::A, Some(&key)), &response), "a signed request");
+        assert!(!is_accepted(query(7, Rtype::A, None), sent.as_slice()), "the reflected request");
+    }
+
     proptest! {
         #[test]
         fn arbitrary_response_does_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200), split_at in 0usize..60) {

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::facts::{Drain, HealthCheckLevel, HealthCheckResult, HostFacts};
+use crate::facts::{Drain, HealthCheckLevel, HealthCheckResult, HostFacts, Problem, Severity};
 use crate::model::{BackfillMessage, HistoryPeriod, HistoryQuery, HostHistory, HostName, OptionalFacts};
 
 fn host(name: &str, load: f64) -> HostView {
@@ -497,6 +497,37 @@ fn query_returns_newest_history_first_after_address_change() {
     }
 }
 
+#[test]
+fn full_archive_takes_no_new_host() {
+    let mut archive = Archive::new(DAY_HOURS + 1);
+    archive.advance_to_hour(1);
+    let mut hour = cell::Cell::default();
+    hour.readings[0] = Some(cell::Reading { mean: 1.0, max: 1.0, weight: 1.0 });
+
+    let ids = (0..=archive::HOSTS_MAX as u64).map(NodeId::from_u64);
+    ids.clone().for_each(|id| archive.record_hour(id, 0, &hour));
+    assert!(archive.hosts.into_keys().eq(ids.take(archive::HOSTS_MAX)));
+}
+
+#[test]
+fn events_cannot_exceed_the_month() {
+    let mut history = History::new(START, 24, false);
+    record_steps(&mut history, 0..=0, &[host("a", 0.5)]);
+    for number in 0..200 {
+        let event = Event { step: FIRST_STEP - number, kind: EventKind::Drained, reason: &format!("{number:0100}") };
+        history.store_event(host("a", 0.5).id, event);
+    }
+    assert!((8 << 10..=12 << 10).contains(&history.archive_bytes()), "{}", history.archive_bytes());
+}
+
+#[test]
+fn open_problems_are_bounded() {
+    let problem = |number| Problem { name: format!("p{number}"), severity: Severity::Warning, message: String::new() };
+    let mut open_problems = BTreeMap::new();
+    problems::update(0, (0..100).map(problem), &mut open_problems);
+    assert_eq!(open_problems.len(), 32);
+}
+
 #[cfg(feature = "full-tests")]
 #[test]
 fn flood_of_new_hosts_does_not_evict_existing_history() {
@@ -508,6 +539,10 @@ fn flood_of_new_hosts_does_not_evict_existing_history() {
         ..host("x", 0.5)
     });
     history.record_host_samples(START.after(STEP_DURATION * 131), forged_hosts.chain([host("a", 0.5)]));
+    assert_eq!(history.hosts.len(), HOSTS_MAX);
+    // Fetched readings of a host that has only a log find no room either.
+    history.logs.insert(host("c", 0.5).id, HostLog::new(host("c", 0.5).name));
+    history.add_readings(host("c", 0.5).id, &(FIRST_STEP..FIRST_STEP + 1), |_| cell::Readings::default());
     assert_eq!(history.hosts.len(), HOSTS_MAX);
     let now = START.after(STEP_DURATION * 131);
     assert_eq!(history.query(now, &HistoryQuery::Events).without, 16_384 - HOSTS_MAX as u32 + 1);

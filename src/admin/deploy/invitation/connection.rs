@@ -76,3 +76,22 @@ impl Connection {
         if remaining.is_zero() { Err(io::ErrorKind::TimedOut.into()) } else { Ok(remaining) }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn deadline_ends_a_busy_connection() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut peer = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let mut connection = Connection::new(listener.accept().unwrap().0);
+        peer.write_all(b"ab").unwrap();
+        assert_eq!(connection.receive().unwrap(), *b"a");
+
+        connection.deadline = clock::now();
+        assert_eq!(connection.receive::<1>().unwrap_err().kind(), io::ErrorKind::TimedOut);
+    }
+}

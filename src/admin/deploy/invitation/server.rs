@@ -208,4 +208,37 @@ mod tests {
             assert_eq!(eviction_candidate(&networks), expected, "{addresses:?}");
         }
     }
+
+    #[test]
+    fn closed_invitation_refuses_the_right_code() {
+        let console = &Console::new("peermon invite");
+        let open = JoinAttemptCounts::default();
+        for (attempts, lifetime_seconds, is_admitted) in [
+            (open, 3_600, true),
+            (open, 0, false),
+            (JoinAttemptCounts { admitted_count: 1, ..open }, 3_600, false),
+            (JoinAttemptCounts { wrong_code_count: WRONG_JOIN_CODES_MAX, ..open }, 3_600, false),
+        ] {
+            let expires_at = clock::now().after(Duration::from_secs(lifetime_seconds));
+            let invitation =
+                Invitation { code: JoinCode::generate(7), ticket: Vec::new(), max_uses: 1, expires_at, console };
+            let peer = Ipv6Addr::LOCALHOST.into();
+            assert_eq!(invitation.try_admit_client(true, peer, &Mutex::new(attempts)), is_admitted, "{attempts:?}");
+        }
+    }
+
+    #[test]
+    fn connections_are_limited() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        thread::scope(|scope| {
+            let mut clients = Vec::new();
+            for _ in 0..=CONNECTIONS_MAX {
+                evict_client_if_full(&mut clients);
+                let stream = TcpStream::connect(address).unwrap();
+                clients.push(ConnectedClient { network: address.ip(), stream, thread: scope.spawn(|| {}) });
+            }
+            assert_eq!(clients.len(), CONNECTIONS_MAX);
+        });
+    }
 }
