@@ -143,4 +143,10 @@ impl Fleet {
     pub fn table_size(&self, host: usize) -> usize {
         self.hosts[host].daemon.as_ref().map_or(0, |daemon| daemon.node().table_size())
     }
+
+    /// The peers whose metadata a host has stored, including the unverified ones, which it does not list.
+    #[must_use]
+    pub fn stored_members(&self, host: usize) -> Vec<Member> {
+        self.hosts[host].daemon.as_ref().map_or_else(Vec::new, |daemon| daemon.node().members())
+    }
 }

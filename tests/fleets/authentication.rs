@@ -4,7 +4,7 @@
 use std::cell::OnceCell;
 use std::time::Duration;
 
-use peermon::cluster::auth::{SessionKeys, report_mac, sign_metadata};
+use peermon::cluster::auth::{HASH_CHAIN_LENGTH, SessionKeys, report_mac, sign_metadata};
 use peermon::facts::Load;
 use peermon::model::{
     Age, Aged, Departure, HashLink, HostMetadata, Inquiry, Message, OriginProof, Record, Report, Version,
@@ -159,13 +159,15 @@ fn forged_report_age_does_not_suppress_new_report() {
 fn forged_departure_is_rejected() {
     for (hosts, interval) in [(20, 1.0), (20, 20.0), (40, 5.0)] {
         check_no_effect(hosts, interval, 5.0, "departures", |fleet, second| {
-            let others = fleet.live_hosts().filter(|host| *host != ATTACKER).filter_map(|host| fleet.member(host));
-            let departure = |id| {
-                let version = Version { incarnation: 1_800_000_000, sequence: 1_000 + second };
+            // Each forgery has the version of a real departure, so that only its link can give it away.
+            let departure = |host| {
+                let Record::Card(metadata) = fleet.local_records(host).remove(0).value else { panic!("no metadata") };
+                let sequence = metadata.signed.expect("the host signs its records").base + HASH_CHAIN_LENGTH;
+                let version = Version { sequence, ..metadata.version };
                 let end = (second % 2 == 0).then_some([7; 7]);
-                fresh_record(Record::Departure(Departure { id, version, end, tail: Default::default() }))
+                fresh_record(Record::Departure(Departure { id: metadata.id, version, end, tail: Default::default() }))
             };
-            others.map(|member| departure(member.id)).collect()
+            fleet.live_hosts().filter(|host| *host != ATTACKER).map(departure).collect()
         });
     }
 }

@@ -302,8 +302,8 @@ fn check_bounded(fleet: &Fleet, hosts: usize) {
     for observer in 0..hosts {
         assert!(fleet.table_size(observer) <= HOSTS_MAX, "{}", fleet.table_size(observer));
         let mut rows_per_address: BTreeMap<IpAddr, u32> = BTreeMap::new();
-        for view in fleet.table(observer) {
-            *rows_per_address.entry(view.address).or_default() += 1;
+        for member in fleet.stored_members(observer) {
+            *rows_per_address.entry(member.address.ip()).or_default() += 1;
         }
         assert!(rows_per_address.values().all(|count| *count <= 8));
     }
