@@ -387,3 +387,22 @@ impl SenderTable {
         ]
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn full_table_retires_no_more_sessions() {
+        let mut senders = SenderTable::new();
+        let mut sessions = (1..).map(SessionId::from_entropy);
+        senders.evicted_session_counters =
+            sessions.by_ref().take(EVICTED_SESSIONS_MAX).map(|session| (session, 0)).collect();
+
+        // Members that leave still hand over their windows.
+        for session in sessions.take(NON_MEMBER_SESSIONS_MAX + 1) {
+            senders.store_non_member_window(session, ReplayWindow::from_highest_counter(0));
+        }
+        assert_eq!(senders.evicted_session_counters.len(), EVICTED_SESSIONS_MAX);
+    }
+}
