@@ -221,7 +221,7 @@ mod tests {
         ] {
             let expires_at = clock::now().after(Duration::from_secs(lifetime_seconds));
             let invitation =
-                Invitation { code: JoinCode::generate(7), ticket: Vec::new(), max_uses: 1, expires_at, console };
+                Invitation { code: JoinCode::generate(7), ticket: &Vec::new, max_uses: 1, expires_at, console };
             let peer = Ipv6Addr::LOCALHOST.into();
             assert_eq!(invitation.try_admit_client(true, peer, &Mutex::new(attempts)), is_admitted, "{attempts:?}");
         }
