@@ -481,6 +481,19 @@ mod tests {
     }
 
     #[test]
+    fn advertised_jobs_are_limited() {
+        let advertised_in_flood = |placements: [PlacedJobs; 1]| {
+            let mut pending = PendingJobs::default();
+            let requests = (0..30)
+                .map(|process| pending.record_placements(START, ClientProcess { process, ..CLIENT }, placements));
+            requests.flat_map(|advertised| advertised.unwrap().jobs).map(|(_, count)| count).collect::<Vec<_>>()
+        };
+        assert_eq!(advertised_in_flood(placed(1, 64)), [1; 16]);
+        assert_eq!(advertised_in_flood(placed(64, 64)), [64; 4]);
+        assert_eq!(advertised_in_flood(placed(128, 64)), [64; 4]);
+    }
+
+    #[test]
     fn rate_limit_applies_per_client() {
         let mut pending = PendingJobs::default();
         pending.record_placements(START, CLIENT, placed(1, 8)).unwrap();

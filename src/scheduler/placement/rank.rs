@@ -266,4 +266,13 @@ mod tests {
             assert_eq!(median_cores(cores.iter().copied()), median_core_count, "{cores:?}");
         }
     }
+
+    #[test]
+    fn huge_core_count_is_capped() {
+        let host = HostView {
+            cores: Some(65_536),
+            ..HostView::without_metrics("huge".parse().unwrap(), [127, 0, 0, 1].into(), 0)
+        };
+        assert_eq!(assess(&host, &Policy::Balanced { tie_tolerance: 0.0 }, 4).cores, 32);
+    }
 }

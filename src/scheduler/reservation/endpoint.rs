@@ -198,3 +198,44 @@ impl ReservationEndpoint {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::forwarder::tests::{HOST, NOW, structured_claim};
+    use super::super::ledger::ReservationOwner;
+    use super::*;
+    use crate::model::reservation::HoldReservationRequest;
+
+    const LOCAL: NodeId = NodeId::from_u64(0);
+
+    #[test]
+    fn ticks_cancel_a_dead_waiter() {
+        let mut endpoint = ReservationEndpoint::new(NOW);
+        let claim = structured_claim(1);
+        endpoint.claim(NOW, LOCAL, HOST, claim, Some(9));
+        assert_eq!(endpoint.take_outgoing_messages(NOW, LOCAL), [(HOST, Message::Claim(claim))]);
+
+        for now in [NOW, NOW.after(TICK_INTERVAL)] {
+            endpoint.tick(now, |_| false);
+            assert_eq!(endpoint.take_outgoing_messages(now, LOCAL), [(HOST, Message::Claim(claim.cancellation()))]);
+        }
+    }
+
+    #[test]
+    fn tick_releases_a_dead_holder() {
+        let mut endpoint = ReservationEndpoint::new(NOW);
+        let hold = HoldReservationRequest {
+            host: LOCAL,
+            request: 7,
+            acceptable_gpus: 1,
+            count: 1,
+            active_gpu_mask: 1,
+            age_seconds: 0,
+        };
+        endpoint.ledger.hold(NOW, hold, ReservationOwner { uid: 1000, pid: Some(9), name: None });
+        assert_eq!(endpoint.ledger.reserved_gpus(), 1);
+
+        endpoint.tick(NOW, |_| false);
+        assert_eq!(endpoint.ledger.reserved_gpus(), 0);
+    }
+}

@@ -393,6 +393,17 @@ pub(super) mod tests {
             forwarder.claim(NOW, &plain(Claim { request, ..CLAIM }), None);
         }
         assert_eq!(forwarder.claim(NOW, &plain(CLAIM), None), Some((ClaimAnswer::NotNow(0), NO_DETAILS)));
+
+        forwarder.take_outbox();
+        forwarder.claim(NOW, &plain(CLAIM.cancellation()), None);
+        assert_eq!(forwarder.take_outbox(), [plain(CLAIM.cancellation())]);
+    }
+
+    #[test]
+    fn exit_of_older_client_cancels_nothing() {
+        let mut forwarder = refused(&plain(CLAIM), 0);
+        forwarder.cancel_dead_client_claims(NOW, |_| false);
+        assert_eq!(forwarder.take_outbox(), []);
     }
 
     #[test]
@@ -403,6 +414,7 @@ pub(super) mod tests {
         forwarder.receive_answer(HOST, claim.request, ClaimAnswer::Given(1), NO_DETAILS);
         assert_eq!(forwarder.claim(NOW, &plain(claim), Some(9)), Some((ClaimAnswer::Given(1), NO_DETAILS)));
         forwarder.cancel_dead_client_claims(NOW, |_| false);
+        forwarder.tick(NOW.after(UNUSED_GRANT_LIFETIME));
         forwarder.cancel_dead_client_claims(NOW.after(UNUSED_GRANT_LIFETIME), |_| true);
         assert_eq!(forwarder.take_outbox(), [plain(claim)]);
         forwarder.cancel_dead_client_claims(NOW.after(UNUSED_GRANT_LIFETIME), |_| false);

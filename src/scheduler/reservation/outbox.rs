@@ -132,4 +132,14 @@ mod tests {
         claims.into_iter().for_each(|claim| outbox.push(OutgoingClaim { host: HOST, claim, details: None }));
         assert_eq!(drain(&mut outbox).0, [(HOST, Message::Claim(claims[1]))]);
     }
+
+    #[test]
+    fn empty_backlog_allows_no_new_burst() {
+        let (mut outbox, mut messages) = (ClaimOutbox::default(), Vec::new());
+        for waiter in 0..300 {
+            outbox.push(OutgoingClaim { host: HOST, claim: structured_claim(waiter), details: None });
+            outbox.take_messages(NOW, &mut messages);
+        }
+        assert_eq!(messages.len(), 101);
+    }
 }

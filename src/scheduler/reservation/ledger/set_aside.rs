@@ -98,3 +98,45 @@ impl SetAsideTimeLimiter {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3_600);
+
+    /// A limiter whose pause has just ended, after `count` requests for the whole host have reached its limit.
+    fn limiter_after_timeouts(count: usize) -> SetAsideTimeLimiter {
+        let mut limiter = SetAsideTimeLimiter::default();
+        for _ in 0..count {
+            limiter.advance(limiter.limit, Some(SetAsideRequest { share: 1.0, awaited_gpu_mask: 0 }));
+            limiter.advance(limiter.remaining_pause, None);
+        }
+        limiter
+    }
+
+    #[test]
+    fn limit_stops_doubling() {
+        assert_eq!(limiter_after_timeouts(6).limit, SET_ASIDE_TIMEOUT_MAX);
+    }
+
+    #[test]
+    fn unused_limit_recovers() {
+        let mut limiter = limiter_after_timeouts(2);
+        limiter.advance(47 * HOUR, None);
+        assert_eq!(limiter.limit, 48 * HOUR);
+        limiter.advance(HOUR, None);
+        assert_eq!(limiter.limit, INITIAL_SET_ASIDE_TIMEOUT);
+    }
+
+    #[test]
+    fn quick_large_start_halves_raised_limit() {
+        for (timeouts, share, idle_hours, limit_hours) in
+            [(2, 1.0, 23, 24), (2, 0.5, 23, 48), (2, 1.0, 24, 48), (0, 1.0, 1, 12)]
+        {
+            let mut limiter = limiter_after_timeouts(timeouts);
+            limiter.record_start(share, idle_hours * HOUR);
+            assert_eq!(limiter.limit, limit_hours * HOUR, "share {share}, idle for {idle_hours} h");
+        }
+    }
+}

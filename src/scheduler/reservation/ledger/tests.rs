@@ -1,5 +1,6 @@
 mod amounts;
 mod fairness;
+mod life_cycle;
 mod restoring;
 mod setting_aside;
 

@@ -91,6 +91,44 @@ fn gpus_are_set_aside_again_when_blocking_job_ends() {
 }
 
 #[test]
+fn older_client_pays_for_idle_gpus() {
+    let mut ledger = ledger_with_long_job();
+    ledger.submit_claim(0, 2, queued_claim(1, 4));
+    // Three idle GPUs use up the credit in 600 s.
+    for (seconds, set_aside) in [(599, 0b1110), (2, 0)] {
+        ledger.fast_forward(Duration::from_secs(seconds));
+        assert_eq!(ledger.set_aside_gpus(), set_aside);
+    }
+}
+
+#[test]
+fn start_refunds_its_idle_time() {
+    let mut ledger = ledger_with_long_job();
+    let large_job = job("bob", 1, 4).setting_aside();
+    large_job.ask(&mut ledger, 0);
+    ledger.fast_forward(11 * HOUR);
+    job("ada", 0, 1).end(&mut ledger, 0);
+    assert!(large_job.start(&mut ledger, 0));
+    large_job.end(&mut ledger, 0);
+
+    assert!(job("ada", 2, 1).start(&mut ledger, 0));
+    job("bob", 3, 4).setting_aside().ask(&mut ledger, 0);
+    ledger.fast_forward(11 * HOUR);
+    assert_eq!(ledger.set_aside_gpus(), 0b1110);
+}
+
+#[test]
+fn request_at_user_limit_is_not_overtaken() {
+    for (has_chosen_host, is_overtaken) in [(true, false), (false, true)] {
+        let mut ledger = ledger_with_long_job();
+        ledger.set_limits(HostLimits { max_gpus_per_user: Some(2), ..HostLimits::default() });
+        let large_job = job("ada", 1, 2).with(|details| details.intent.set_aside = has_chosen_host);
+        assert_eq!(large_job.reason(&mut ledger, 0), Some(WaitReason::UserLimit));
+        assert_eq!(job("ada", 2, 1).start(&mut ledger, 0), is_overtaken);
+    }
+}
+
+#[test]
 fn host_stops_setting_gpus_aside_after_timeout() {
     let mut ledger = full_ledger();
     let large_job = job("bob", 10, 4).setting_aside();
