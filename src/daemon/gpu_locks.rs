@@ -218,3 +218,59 @@ impl GpuLocks {
         Ok(conflicting_lock_kind.map(|kind| (kind, None)))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::os::entropy;
+    use crate::support::wait::{ensure, eventually};
+
+    const NOW: Timestamp = Timestamp::ZERO;
+
+    fn new_gpu() -> GpuId {
+        GpuId { slot: 0, hash: entropy::random_u64() }
+    }
+
+    fn network(gpu: GpuId, granted: u32) -> GpuLocks {
+        GpuLocks { ids: vec![gpu], ledger_state: GrantedGpuMasks { granted, held: 0 }, ..GpuLocks::default() }
+    }
+
+    /// Updates the locks of a network that has a request for the GPU, and returns the lock that keeps it waiting.
+    fn conflict(network: &mut GpuLocks) -> Option<GpuLockKind> {
+        network.lock_and_probe(NOW, 1).unwrap();
+        network.other_network_locks.get(&0).map(|lock| lock.kind)
+    }
+
+    #[test]
+    fn first_grant_excludes_other_networks() {
+        let gpu = new_gpu();
+        let mut first = network(gpu, 1);
+        assert_eq!(conflict(&mut first), None);
+        for granted in [0, 1] {
+            assert_eq!(conflict(&mut network(gpu, granted)), Some(GpuLockKind::Grant));
+        }
+    }
+
+    #[test]
+    fn job_lock_needs_no_daemon() {
+        let gpu = new_gpu();
+        let _lock = GpuLock::take(gpu, GpuLockKind::Job).unwrap();
+        assert_eq!(conflict(&mut network(gpu, 0)), Some(GpuLockKind::Job));
+    }
+
+    #[test]
+    fn waiting_network_goes_next() {
+        let gpu = new_gpu();
+        let lock = GpuLock::take(gpu, GpuLockKind::Job).unwrap();
+        let mut waiting = network(gpu, 0);
+        conflict(&mut waiting);
+
+        // A process that another test forks keeps the lock until it executes its program.
+        drop(lock);
+        eventually(|| ensure(conflict(&mut waiting).is_none(), "the job's lock remains"));
+        assert_eq!(conflict(&mut network(gpu, 0)), Some(GpuLockKind::Next));
+
+        waiting.lock_and_probe(NOW.after(NEXT_LOCK_TIMEOUT), 1).unwrap();
+        assert!(waiting.next_locks.is_empty());
+    }
+}

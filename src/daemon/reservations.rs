@@ -305,3 +305,27 @@ fn answer_hold_request(
 fn read_clocks() -> ClockReadings {
     ClockReadings { now: clock::now(), unix_micros: clock::unix_micros() }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_job_needs_the_right_daemon() {
+        let hold = HoldReservationRequest {
+            host: NodeId::from_u64(1),
+            request: 7,
+            acceptable_gpus: 1,
+            count: 1,
+            active_gpu_mask: 0,
+            age_seconds: 0,
+        };
+        for (local_id, active_gpu_mask, is_refused) in [(1, 0, false), (2, 0, true), (2, 1, false)] {
+            let mut endpoint = ReservationEndpoint::new(clock::now());
+            let hold = HoldReservationRequest { active_gpu_mask, ..hold };
+            let answer =
+                answer_hold_request(&mut endpoint, NodeId::from_u64(local_id), hold, ReservationOwner::default(), None);
+            assert_eq!(answer == HoldReservationAnswer::WrongDaemon, is_refused, "{answer:?}");
+        }
+    }
+}

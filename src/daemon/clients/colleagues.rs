@@ -132,3 +132,23 @@ impl AccessList {
         result
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::{ClientListener, Stream};
+    use super::*;
+
+    #[test]
+    fn stranger_is_not_served() {
+        let mut access = AccessList { shared_accounts: Vec::new(), cached_decisions: BTreeMap::new() };
+        let (sender, connections) = channel::unbounded();
+        let listener = SharedSocketListener { connections, waker: Arc::new(Waker::new().unwrap()) };
+
+        let owner = privileges::current_uid();
+        for (uid, is_served) in [(owner, true), (owner + 1, false)] {
+            sender.send((UnixStream::pair().unwrap().0, access.allows(uid))).unwrap();
+            let stream = ClientListener::Shared(&listener).accept().unwrap();
+            assert_eq!(matches!(stream, Stream::Unix(_)), is_served, "{uid}");
+        }
+    }
+}

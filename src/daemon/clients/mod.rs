@@ -8,6 +8,8 @@ mod job_lists;
 pub(super) mod requests;
 pub(super) mod row_cache;
 pub(super) mod snapshot;
+#[cfg(test)]
+mod tests;
 
 use std::io::{self, Read, Write};
 use std::net::TcpListener;

@@ -138,7 +138,7 @@ impl SnapshotReader {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::thread;
 
     use crossbeam::channel::{self, Sender};
@@ -177,7 +177,8 @@ mod tests {
         }
     }
 
-    fn reader_with_channels() -> (SnapshotReader, Receiver<SnapshotRequest>, Sender<Snapshot>) {
+    pub(in crate::daemon::clients) fn reader_with_channels()
+    -> (SnapshotReader, Receiver<SnapshotRequest>, Sender<Snapshot>) {
         let (sender, requests) = channel::bounded(REQUEST_QUEUE_CAPACITY);
         let (reply_sender, replies) = channel::bounded(REQUEST_QUEUE_CAPACITY);
         let waker = Arc::new(Waker::new().unwrap());

@@ -37,3 +37,24 @@ impl ExternalFacts {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn programs_cannot_replace_sensor_facts() {
+        let number =
+            (0..).find(|number| permitted_fact_kind(FactSource::Sensor, *number) == Some(FactKind::Report)).unwrap();
+        let mut external = ExternalFacts::default();
+        for (source, value) in [(FactSource::Sensor, 1), (FactSource::Programs, 2)] {
+            let mut facts = OptionalFacts::default();
+            facts.put(number, &[value]);
+            external.replace_facts_from_source(Timestamp::ZERO, source, &facts);
+        }
+
+        let mut sample = HostFacts::default();
+        external.add_to_facts(Timestamp::ZERO, &mut sample);
+        assert_eq!(sample.report_facts.get(number), Some(&[1][..]));
+    }
+}

@@ -4,7 +4,9 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 
 use nix::sys::signal::Signal;
-use peermon::model::job::{JobId, JobList, JobRequest, JobState, JobSummary, Resources, WaitReason};
+use peermon::facts::Gpus;
+use peermon::model::job::{HeldJob, JobId, JobList, JobRequest, JobState, JobSummary, Resources, WaitReason};
+use peermon::model::job_list::JobScope;
 use peermon::model::reservation::{
     HoldReservationRequest, JOBS_PER_REQUEST_MAX, ProcessToken, QueueRequest, WaitStatus,
 };
@@ -16,6 +18,7 @@ use crate::command::{check_failure, run_against};
 use crate::fake_daemon::{Behavior, FakeDaemon, table};
 use crate::rows;
 use crate::support::daemon::Host;
+use crate::support::wait::eventually;
 
 fn exchange(host: &Host, request: &Request) -> Reply {
     let mut stream = UnixStream::connect(host.socket()).unwrap();
@@ -108,6 +111,54 @@ fn legacy_reservation_shows_owner_only_in_gpu_listing() {
         stdout.matches(&own).count() == 1
     });
     cluster.hosts[0].wait_for("jobs --all --json", r#""name":null,"user":null,"state":"running","hosts":["node2"]"#);
+}
+
+#[test]
+fn holder_is_published_only_if_shared() {
+    for (settings, is_shared) in
+        [("", false), ("share_users = true", true), ("share_users = true\nshare_presence = false", false)]
+    {
+        let mut host = Host::new().with_gpus(1);
+        host.write(".config/peermon/peermon.toml", format!("[host]\n{settings}\n"));
+        host.start("node1");
+        let hold = HoldReservationRequest {
+            host: host.id(),
+            request: 7,
+            acceptable_gpus: 0,
+            count: 0,
+            active_gpu_mask: 0,
+            age_seconds: 0,
+        };
+        let job = HeldJob {
+            id: JobId::from_random(1),
+            label: String::new(),
+            resources: Resources::default(),
+            hosts: 1,
+            time_limit_seconds: None,
+            leader_pid: 1,
+        };
+
+        // The daemon looks the name up in the background.
+        let own_name = format!(r#""user":"{}""#, processes::user_name(privileges::current_uid()));
+        host.wait_until("jobs --json", |stdout| {
+            exchange(&host, &Request::Queue(QueueRequest::Hold(hold, job.clone())));
+            stdout.contains(&own_name)
+        });
+
+        let public_list = eventually(|| match exchange(&host, &Request::Jobs { ticket: 1, scope: JobScope::Public }) {
+            Reply::Jobs(Some(list)) => Ok(list),
+            reply => Err(format!("{reply:?}")),
+        });
+        assert_eq!(public_list.jobs[0].user.is_some(), is_shared, "{settings}");
+
+        let gpu = eventually(|| {
+            exchange(&host, &Request::Hold(HoldReservationRequest { request: 8, active_gpu_mask: 1, ..hold }));
+            let table = host.client().hosts().unwrap();
+            let gpus = Gpus::from_host_including_unusable(&table.hosts[0]).unwrap_or_default();
+            gpus.list.into_iter().find(|gpu| gpu.reserved).ok_or("no GPU is reserved".to_owned())
+        });
+        assert_eq!(gpu.user_names.len(), usize::from(is_shared), "{settings}");
+    }
 }
 
 #[test]

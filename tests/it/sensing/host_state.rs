@@ -76,6 +76,21 @@ fn wait_for_field(host: &Host, field: &str, value: Value) {
 }
 
 #[test]
+fn logged_in_users_are_published_as_configured() {
+    for (settings, expected) in
+        [("", "1,"), ("share_users = true", "1,ada"), ("share_users = true\nshare_presence = false", ",")]
+    {
+        let mut host = Host::new();
+        host.write("proc/run/systemd/sessions/2", "UID=1000\nUSER=ada\nACTIVE=1\nSTATE=active\nCLASS=user\n");
+        host.write(".config/peermon/peermon.toml", format!("[host]\n{settings}\n"));
+        host.start("node1");
+        host.wait_until("query --all --output csv --fields users,user_names", |stdout| {
+            stdout.lines().last() == Some(expected)
+        });
+    }
+}
+
+#[test]
 fn damaged_drain_file_keeps_host_drained() {
     let (mut host, truncated) = (new_host(), r#"{"by":"root","reason":"new disk","since":1,"until":"#);
     fs::write(state_file(&host, "drained"), truncated).unwrap();

@@ -104,6 +104,7 @@ fn private_daemon_refuses_other_users_over_tcp() {
         // Run the copy, which this user can execute.
         lab[0].mount(&executable, &binary().display().to_string());
         lab[0].wrapper.extend(run_as_user_prefix(SPAMMER_UID));
+        lab[0].add_args(&["--legacy-clients", "1990"]);
         lab[0].start();
         let query_as = |uid| run_as(uid, &lab[0], &executable, "query --count --socket 127.0.0.1:1981");
         lab.wait_until("the daemon serves its owner", Duration::from_secs(3), std::time::Instant::now(), |_| {
@@ -116,5 +117,9 @@ fn private_daemon_refuses_other_users_over_tcp() {
         assert_eq!(output.status.code(), Some(6), "{stderr}");
         let expected_error = format!("the private daemon of user {SPAMMER_UID} does not serve user {OTHER_UID}");
         assert!(stderr.contains(&expected_error) && output.stdout.is_empty(), "{stderr}");
+
+        let legacy_table_for = |uid| run_as(uid, &lab[0], Path::new("bash"), "-c cat</dev/tcp/127.0.0.1/1990").stdout;
+        assert_ne!(legacy_table_for(SPAMMER_UID), b"");
+        assert_eq!(legacy_table_for(OTHER_UID), b"");
     });
 }
