@@ -121,3 +121,27 @@ fn build_remote_launch_script(
         [local_executable.as_os_str().as_bytes()].into_iter().chain(shared_network_owner.map(str::as_bytes));
     remote_shell::command_line(&script, leading_arguments.chain(arguments.iter().copied()))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn callers_path_needs_the_same_owner() {
+        let executable = peermon_executable().unwrap();
+        let (_, owner) = stat_owner_check(fs::metadata(&executable).unwrap().uid());
+        // `echo` stands in for peermon, so it reports the version "protocol".
+        let quoted_path = format!("'{}'", remote_shell::escape_for_printf(executable.as_os_str().as_bytes()));
+        let line = build_remote_launch_script("protocol", None, "", "job", "echo skipped", &[])
+            .replace(&quoted_path, "/bin/echo");
+
+        for (remote_owner, expected) in [(owner.as_str(), "hold job\n"), ("another-owner", "skipped\n")] {
+            // The other host has no installed peermon.
+            let stand_ins = format!("-c 'command() {{ false; }}; stat() {{ echo {remote_owner}; }}; ");
+            let output = Command::new("/bin/sh").args(["-c", &line.replacen("-c '", &stand_ins, 1)]).output().unwrap();
+            assert_eq!(String::from_utf8_lossy(&output.stdout), expected);
+        }
+    }
+}

@@ -280,6 +280,19 @@ mod tests {
     }
 
     #[test]
+    fn rejects_directory_of_another_user() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("peermon-7");
+        // Root is always trusted, so it gives the directory away.
+        let uid = if current_uid() == 0 { 12_345 } else { current_uid() };
+        let owner = Account { uid, gid: nix::unistd::getgid().as_raw() };
+        ensure_dir(&path, SocketAccess::Private, Some(owner)).unwrap();
+
+        let result = ensure_dir(&path, SocketAccess::Private, Some(Account { uid: uid + 1, ..owner }));
+        assert!(matches!(result, Err(SocketSetupError::InsecureDir { .. })), "{result:?}");
+    }
+
+    #[test]
     fn falls_back_to_next_directory_and_creates_parents() {
         let base = tempfile::tempdir().unwrap();
         let [world_writable, home] =

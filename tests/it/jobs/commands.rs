@@ -315,6 +315,22 @@ fn cancelled_waiting_worker_is_replaced() {
 }
 
 #[test]
+fn cancel_skips_unlisted_host() {
+    if kernel::skip_without(Feature::PeerCredentials) {
+        return;
+    }
+    let cluster = Cluster::start(&[0, 0]);
+    let mut running = cluster.spawn("run --exclude-self --name remote", "echo started; cat");
+    running.first_line();
+    cluster.hosts[0].wait_for("jobs", "running");
+
+    cluster.hosts[0].write(".config/peermon/peermon.toml", "[ssh]\nnames = ['node1']\n");
+    let outcome = run_on(&cluster, 0, "cancel remote");
+    assert!(outcome.stderr.contains("node2 is not listed in [ssh] names"), "{outcome:?}");
+    running.finish().expect_success();
+}
+
+#[test]
 fn foreground_jobs_are_listed_and_cancelled() {
     if kernel::skip_without(Feature::PeerCredentials) {
         return;

@@ -83,6 +83,17 @@ fn debug_log_omits_environment_values() {
 }
 
 #[test]
+fn process_list_omits_environment_values() {
+    let cluster = Cluster::start(&[0]);
+    let mut caller = cluster.spawn("run --env A=secret", "echo $A; cat");
+    assert_eq!(caller.first_line(), "secret");
+
+    let arguments = fs::read_to_string(format!("/proc/{}/cmdline", caller.process.0.id())).unwrap();
+    assert!(arguments.contains("--env") && !arguments.contains("secret"), "{arguments}");
+    caller.finish().expect_success();
+}
+
+#[test]
 fn parameters_with_common_names_reach_job() {
     let cluster = Cluster::start(&[0, 0]);
     let run = |variables: &[(&str, &str)]| {

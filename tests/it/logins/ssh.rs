@@ -356,6 +356,19 @@ fn forwarding_is_disabled_for_unverified_host_name() {
 }
 
 #[test]
+fn name_of_another_machine_is_unverified() {
+    // The name resolves, but to 127.0.0.1.
+    let daemon = FakeDaemon::with_hosts(vec![loopback_host("localhost", 9, 0.0)]);
+    let sandbox = Sandbox::new();
+    let ssh = ssh_stub_with_config(&sandbox, &[("*", "forwardagent yes\\nport 22".to_owned())]);
+    let mut command = smarter_ssh_command(&sandbox);
+    command.arg("--socket").arg(daemon.socket()).arg("--no-probe").env("PEERMON_SSH", ssh);
+
+    let outcome: Outcome = command.output().unwrap().into();
+    assert!(outcome.stdout.ends_with("ForwardAgent=no\n--\nlocalhost\n"), "{outcome:?}");
+}
+
+#[test]
 fn ssh_config_is_queried_once_per_tried_host() {
     let sandbox = Sandbox::new();
     let port = start_fake_sshd(2);

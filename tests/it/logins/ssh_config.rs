@@ -477,3 +477,27 @@ fn missing_key_gets_one_hint() {
     let messages = prepare();
     assert_eq!(messages.matches("run 'ssh-copy-id -i").count(), 2, "{messages}");
 }
+
+#[test]
+fn prepare_fetches_keys_without_credentials() {
+    let sandbox = Sandbox::new().with_settings("ssh.names = ['listed']");
+    let ssh = sandbox.write_script(
+        "ssh",
+        r#"case " $* " in *" -G "*) echo "userknownhostsfile $HOME/known_hosts"; exit 0 ;; esac
+        echo "$*" >>"$HOME/logins"
+        echo 'Host key verification failed.' >&2
+        exit 255"#,
+    );
+    let daemon = FakeDaemon::with_hosts(vec![host("listed"), host("stranger")]);
+    let mut command = sandbox.peermon("ssh-config prepare --yes");
+    command.env("PEERMON_SOCKET", daemon.socket()).env("PEERMON_SSH", ssh);
+    let output = command.output().unwrap();
+
+    let logins = fs::read_to_string(sandbox.home.path().join("logins")).unwrap();
+    assert!(!logins.contains("stranger"), "{logins}");
+    let fetch = logins.lines().find(|line| line.contains("StrictHostKeyChecking=no"));
+    let fetch = fetch.unwrap_or_else(|| panic!("{logins}{output:?}"));
+    for option in ["PreferredAuthentications=none", "ForwardAgent=no", "ForwardX11=no", "ClearAllForwardings=yes"] {
+        assert!(fetch.contains(option), "{fetch}");
+    }
+}

@@ -66,6 +66,18 @@ fn script_writable_by_others_is_not_run() {
 }
 
 #[test]
+fn script_of_another_user_is_not_run() {
+    let Some(dir) = trusted::trusted_tempdir() else { return };
+    let path = write_script(dir.path(), "a", "echo a=1");
+    // Root is always trusted, so it gives the script away.
+    let owner = if geteuid().is_root() { 12_345 } else { geteuid().as_raw() };
+    std::os::unix::fs::chown(&path, Some(owner), None).unwrap();
+
+    assert!(FactProgram::open(&path, owner).is_ok());
+    assert!(matches!(FactProgram::open(&path, owner + 1), Err(ProgramError::WritableByOthers(_))));
+}
+
+#[test]
 fn hanging_script_and_children_are_killed_after_5s() {
     let Some(dir) = trusted::trusted_tempdir() else { return };
     let pid_file = dir.path().join("pid");

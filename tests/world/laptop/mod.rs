@@ -198,6 +198,7 @@ via=root@gate:2200
 exits 5 'no trusted host key for node3' set_up_alias
 same "$(sort -k4 ~/.ssh/known_hosts.lab | xargs)" "lab $(host_key node1) node1 lab $(host_key node2) node2"
 same "$(ssh lab hostname)" node1
+same "$(ssh -G lab | grep ^stricthostkeychecking)" 'stricthostkeychecking true'
 exits 1 'no trusted host key' set_up_alias --name third --exclude 'node[1-2]' --ssh-port 2223
 start_sshd node3 -p 2223
 exits 255 'Host key verification failed' ssh third true
@@ -225,6 +226,7 @@ echo 'RevokedHostKeys /tmp/krl' >>$GATE_HOME/.ssh/config
 exits 5 '/tmp/krl is not applied' gate ssh-config keys
 printf '[ssh]\nnames = ["node2"]\n' >$GATE_HOME/.config/peermon/peermon.toml
 exits 0 'using node2' ssh lab true
+gate ssh-config keys >/dev/null
 drain node2
 same "$(gate ssh-config keys | grep -v ^@)" "lab $(host_key node2) node2"
 "#);

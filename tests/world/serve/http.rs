@@ -274,6 +274,22 @@ fn allowlist_applies_to_http_and_haproxy_agent() {
 }
 
 #[test]
+fn users_are_hidden_beyond_loopback() {
+    if crate::skip::unless_installed(&["/usr/bin/curl"]) {
+        return;
+    }
+    let Some(machine) = crate::machine::Machine::new("web") else { return };
+    let script = r#"
+        ip address add 192.0.2.1 dev lo
+        /mnt/peermon daemon --user --name web --advertise 127.0.0.1 >/dev/null 2>&1 &
+        /mnt/peermon serve --listen 192.0.2.1:8000 --allow 192.0.2.0/25 >/dev/null 2>&1 &
+        for _ in $(seq 300); do curl -sf '192.0.2.1:8000/data/overview?q=console' && break; sleep 0.1; done
+    "#;
+    let overview: serde_json::Value = serde_json::from_str(&machine.stdout_of(script)).unwrap();
+    assert!(overview["filter_error"].to_string().contains("hidden"), "{overview}");
+}
+
+#[test]
 fn api_names_unobserved_periods() {
     let daemon = example::lab_with_unobserved_hours();
     let server = Server::start(&daemon, "");

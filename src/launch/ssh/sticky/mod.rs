@@ -203,3 +203,37 @@ fn placeholder_host(record: &SavedHostChoice) -> HostView {
         ..HostView::without_metrics(record.name.clone(), record.address, 0)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::config::FileSettings;
+    use crate::model::NodeId;
+
+    #[test]
+    fn unlisted_previous_host_is_not_used() {
+        let console = Console::new("test");
+        let (files, _) = FileSettings::parse(Path::new("peermon.toml"), "ssh.names = ['listed']").unwrap();
+        let query = HostQuery::without_daemon(files, &console);
+        let table = HostTable {
+            own: NodeId::from_u64(0),
+            interval_hundredths: 100,
+            isolated: false,
+            up_seconds: 60,
+            hosts: Vec::new(),
+            hanging: Vec::new(),
+        };
+
+        for (name, is_used) in [("listed", true), ("unlisted", false)] {
+            let record =
+                SavedHostChoice { name: name.parse().unwrap(), address: [127, 0, 0, 1].into(), idle_time: None };
+            let mut chooser = HostChooser::stateless(&query, &console);
+            assert_eq!(chooser.check_previous_host(&record, &table).is_ok(), is_used);
+
+            chooser.previous_choice = Some(record);
+            assert_eq!(chooser.choose(None, |_| Ok(())).is_ok(), is_used, "without a daemon");
+        }
+    }
+}
