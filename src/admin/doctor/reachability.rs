@@ -234,13 +234,13 @@ fn evaluate_seeds(
     };
     let Some(first) = failing_seeds.first() else { return DoctorCheck::Seeds.ok(summary) };
 
-    // If this host had peers and all of them shut down cleanly, seeds that do not answer are expected. A name that does
-    // not resolve is still a problem.
+    // If this host had peers and all of them shut down cleanly, seeds that do not answer are expected. It is still a
+    // problem if none of their names resolves.
     let hosts = status.hosts;
     // The sum omits hosts that announced their departure, so 1 means that only this host remains.
     let is_alone = hosts.fresh + hosts.late + hosts.suspect + hosts.dead == 1;
     let have_peers_left = is_alone && status.last_heard_hundredths.is_some() && !status.isolated;
-    if have_peers_left && failing_seeds.iter().all(|seed| seed.state != SeedState::Unresolved) {
+    if have_peers_left && failing_seeds.iter().any(|seed| seed.state != SeedState::Unresolved) {
         return DoctorCheck::Seeds.skip("the last peer has shut down, so the seed hosts cannot be tested");
     }
 
@@ -254,22 +254,25 @@ fn evaluate_seeds(
     if are_all_seeds_silent && checkup.peers.iter().any(|peer| peer.reach == Reachability::Reaches) {
         let first = resolved_seeds[0];
         let port = status.port;
-        if context.are_silent_seeds_down {
-            return warn_about_down_seeds(&summary, first, status, context, &open_ports_command(port));
-        }
+        let mut finding = if context.are_silent_seeds_down {
+            warn_about_down_seeds(&summary, first, status, context, &open_ports_command(port))
+        } else {
+            report_blocked_replies(&summary, status, context, open_ports_command(port))
+        };
 
-        let second_port = status.port.saturating_add(1);
-        let mut message =
-            format!("{summary}, although peers can reach UDP port {port}: replies to port {second_port} are blocked");
-        let mut fix = open_ports_command(port);
-        if status.keyed && !context.is_deployed_network {
+        if let Some(seed) = failing_seeds.iter().find(|seed| seed.state == SeedState::Unresolved) {
+            finding.message += &format!("; {} does not resolve", seed.machine);
+        }
+        if let Some(fix) = &mut finding.fix
+            && status.keyed
+            && !context.is_deployed_network
+        {
             let scope = if checkup.private { DaemonScope::User } else { DaemonScope::System };
             let steps =
                 daemon_commands::share_key(scope, host_part_of_address(&first.machine), &first.machine, "this one");
-            message += ", or the seeds have a different key";
-            fix += &format!("; if this host missed a key change, {steps}");
+            *fix += &format!("; if this host missed a key change, {steps}");
         }
-        return DoctorCheck::Seeds.fail(message, fix);
+        return finding;
     }
 
     let has_no_contact = are_all_seeds_silent && status.datagrams_in == 0;
@@ -293,6 +296,17 @@ fn evaluate_seeds(
         fix += &format!("; if its key differs, {}", suggest_sharing_key(first, checkup, status));
     }
     if responding_count > 0 { DoctorCheck::Seeds.warn(message, fix) } else { DoctorCheck::Seeds.fail(message, fix) }
+}
+
+fn report_blocked_replies(summary: &str, status: &DaemonStatus, context: &SeedFixContext<'_>, fix: String) -> Finding {
+    let port = status.port;
+    let second_port = port.saturating_add(1);
+    let mut message =
+        format!("{summary}, although peers can reach UDP port {port}: replies to port {second_port} are blocked");
+    if status.keyed && !context.is_deployed_network {
+        message += ", or the seeds have a different key";
+    }
+    DoctorCheck::Seeds.fail(message, fix)
 }
 
 fn warn_about_down_seeds(
@@ -572,6 +586,29 @@ mod tests {
         // This host must take the seed's key, although it has peers.
         let fix = finding.fix.unwrap();
         assert!(fix.starts_with("open 1288; ") && fix.ends_with("join --replace a:1"), "{fix}");
+    }
+
+    #[test]
+    fn down_seed_warning_names_other_causes() {
+        let seeds = checkup(peer(Reachability::Reaches), &[("a:1", SeedState::Silent), ("b:1", SeedState::Unresolved)]);
+        let context = SeedFixContext { are_silent_seeds_down: true, ..fix_context("m.txt") };
+        let finding = evaluate_seeds(&seeds, &status(), &context, |_| String::new());
+
+        assert_eq!(finding.verdict, CheckVerdict::Warn);
+        assert!(finding.message.contains("b:1 does not resolve"), "{finding:?}");
+        assert!(finding.fix.as_ref().unwrap().ends_with("join --replace a:1"), "{finding:?}");
+    }
+
+    #[test]
+    fn seed_may_lose_its_name_overnight() {
+        let hosts = StateCounts { fresh: 1, left: 1, ..StateCounts::default() };
+        let last_host_up = DaemonStatus { hosts, last_heard_hundredths: Some(100), ..status() };
+        let verdict = |seeds: &[(&str, SeedState)]| {
+            evaluate_seeds(&checkup(Vec::new(), seeds), &last_host_up, &fix_context("m.txt"), |_| String::new()).verdict
+        };
+
+        assert_eq!(verdict(&[("192.0.2.9:1", SeedState::Silent), ("a:1", SeedState::Unresolved)]), CheckVerdict::Skip);
+        assert_eq!(verdict(&[("a:1", SeedState::Unresolved)]), CheckVerdict::Fail);
     }
 
     #[test]
