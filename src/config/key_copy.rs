@@ -11,7 +11,7 @@ use crate::os::shell;
 /// The advice for a TSIG key outside peermon's configuration directories, which may be the name server's own file.
 pub(crate) fn dns_key_advice(path: &Path, trusted: TrustedOwners, environment: &Environment) -> Option<String> {
     let path = path::absolute(path).ok()?;
-    if environment.is_in_own_folder(&path) || path.parent() == Some(&environment.system_config_folder()) {
+    if environment.is_in_own_folder(&path) || path.starts_with(environment.system_config_folder()) {
         return None;
     }
 
@@ -21,7 +21,7 @@ pub(crate) fn dns_key_advice(path: &Path, trusted: TrustedOwners, environment: &
 
 /// The advice for a private daemon that is given the system daemon's key.
 pub(crate) fn cluster_key_advice(path: &Path, trusted: TrustedOwners) -> Option<String> {
-    if trusted.kind != KeyKind::Private || !path.starts_with(SYSTEM_CONFIG_DIR) {
+    if trusted.kind != KeyKind::Private || path.parent() != Some(Path::new(SYSTEM_CONFIG_DIR)) {
         return None;
     }
     Some(advise_copy(path, trusted, "gossip", &Environment::of_process()))

@@ -32,7 +32,7 @@ pub(super) fn load_tsig_key(args: &DnsUpdateArgs, settings: &LoadedSettings) -> 
 
     let advice = if args.local_key.is_some() {
         // A copy would not last, because BIND replaces its session key at every start.
-        Some("run this as root or as BIND's user; for any key but BIND's session key, use --key-file".to_owned())
+        Some("--local-key needs BIND's session key, with mode 0600, and root or BIND's user; for another key, use --key-file".to_owned())
     } else {
         key_copy::dns_key_advice(path, trusted, &settings.environment)
     };

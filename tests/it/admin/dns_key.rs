@@ -46,7 +46,7 @@ fn name_servers_key_is_copied() {
 #[test]
 fn own_copy_is_repaired() {
     let sandbox = Sandbox::new();
-    for name in [".config/peermon/dns.key", "etc/peermon/dns.key"] {
+    for name in [".config/peermon/dns.key", "etc/peermon/dns.key", "etc/peermon/keys/dns.key"] {
         let path = write_shared_key(&sandbox, name);
         let outcome = update(&sandbox, &format!("--key-file {}", path.display()));
         check_failure(&outcome, 2, "accessible to other users", "chmod 600 ");
