@@ -43,7 +43,6 @@ struct Updater {
 impl Updater {
     fn with_hosts(hosts: Vec<HostView>) -> Self {
         let sandbox = Sandbox::new();
-        // The directory of the lock file, which all tests would otherwise share.
         // Accept the lab's network, since this machine is not in it.
         sandbox.write_valid_ips("10.0.0\n");
         Self { sandbox, daemon: FakeDaemon::with_hosts(hosts) }
