@@ -140,7 +140,7 @@ fn select_hosts<'t>(query: &HostQuery, table: &'t HostTable, console: &Console) 
 
     if !down.is_empty() {
         console.warn(format_args!(
-            "skipped hosts that are down: {}",
+            "skipped hosts that are down: {}; run this again when they are back",
             fold_with_domains(down.iter().map(|host| host.name.as_str()))
         ));
     }
