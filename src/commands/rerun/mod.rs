@@ -10,7 +10,6 @@ use std::{env, io};
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::ignore_error;
 use crate::jobs::caller::environment::reexec_without_env_values;
 use crate::jobs::caller::status::io_error_mapper;
 use crate::jobs::detached::Submission;
@@ -20,7 +19,7 @@ use crate::jobs::lookup::select::{Scope, Selection, select};
 use crate::jobs::lookup::session::{JobSession, JobSnapshot};
 use crate::jobs::lookup::survey::{Job, survey};
 use crate::jobs::lookup::watch::require_record;
-use crate::jobs::records::{CancelRequest, EndRecord, JobRecord, JobStore};
+use crate::jobs::records::JobRecord;
 use crate::model::job::{JobId, JobState};
 use args::RerunArgs;
 use failures::{CONSECUTIVE_FAILURES_MAX, FailureCounts};
@@ -96,9 +95,7 @@ fn resubmit_all(
                 skipped_ids.push(*id);
             } else if let Some(status) = resubmit(session, record, overrides)? {
                 failures.record(record, status);
-                if status.success() {
-                    record_presumed_loss(&session.store, jobs[id]);
-                } else {
+                if !status.success() {
                     exit = Exit::Failed;
                 }
             }
@@ -119,20 +116,6 @@ fn resubmit_all(
         session.console.print_failure(&Failure::new(Exit::Failed, message, hint));
     }
     exit
-}
-
-/// Records a job that was rerun without a known end as lost, because a record without an end never expires.
-///
-/// Two kinds keep their record. A job on several hosts would not count as running again when its coordinator returns,
-/// and the delivery of a pending cancellation would stop.
-fn record_presumed_loss(store: &JobStore, job: &Job) {
-    let id = job.summary.id;
-    if job.end().is_some() || job.summary.hosts.len() > 1 || store.cancel_request(id) == Some(CancelRequest::Pending) {
-        return;
-    }
-
-    let end = EndRecord::now(JobState::Lost, None, Some("dismissed with 'rerun --force'".to_owned()));
-    ignore_error("record the job's end", store.end(id, &end));
 }
 
 fn can_be_rerun(state: JobState) -> bool {

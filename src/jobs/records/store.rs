@@ -262,12 +262,27 @@ impl JobStore {
         }
     }
 
-    /// Removes the record if the job ended 30 days ago, and returns whether it did. A record that contains the job's
-    /// log stays, because a log is never removed.
+    /// Removes the record if the job ended 30 days ago, and returns whether it did.
     pub fn remove_if_expired(&self, StoredJob { record, progress }: &StoredJob) -> bool {
-        matches!(progress, JobProgress::Ended(_, end) if self.has_ended_for(record.id, end, RETENTION_SECONDS))
-            && !record.log.starts_with(self.dir(record.id))
-            && self.remove(record.id).is_ok()
+        if !matches!(progress, JobProgress::Ended(_, end) if self.has_ended_for(record.id, end, RETENTION_SECONDS)) {
+            return false;
+        }
+        self.remove_with_lost_original(record)
+    }
+
+    /// Removes a record, and that of the job that it repeats if that job has no end. Such a job was rerun by force, and
+    /// would otherwise never expire. A record that contains the job's log stays, because a log is never removed.
+    fn remove_with_lost_original(&self, record: &JobRecord) -> bool {
+        if record.log.starts_with(self.dir(record.id)) || self.remove(record.id).is_err() {
+            return false;
+        }
+
+        if let Some(Ok(original)) = record.rerun_of().map(|id| self.load(id))
+            && matches!(original.progress, JobProgress::Started(_))
+        {
+            self.remove_with_lost_original(&original.record);
+        }
+        true
     }
 
     fn entry_names(&self) -> io::Result<Vec<String>> {

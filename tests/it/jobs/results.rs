@@ -281,29 +281,19 @@ fn forced_rerun_lets_original_expire() {
     let user = User::new();
     let lost = user.lose_job("train");
     assert_mentions(&user.expect(1, "rerun train").stderr, "use --force");
-    assert!(!user.file(&lost, "end.json").exists());
 
     let rerun = user.finish_submission(&mut user.0.hosts[0].job_command("rerun --force train"));
-    for (id, state) in [(&lost, "lost"), (&rerun, "failed")] {
-        assert_mentions(&fs::read_to_string(user.file(id, "end.json")).unwrap(), state);
-        Record(user.file(id, "")).end(state, None, 35 * DAY);
-        set_age(&user.file(id, "end.json"), 35 * DAY);
-    }
+    // Without an end, the original can still be cancelled, or finish.
+    user.expect(0, "jobs");
+    assert!(user.file(&lost, "").exists() && !user.file(&lost, "end.json").exists());
+
+    Record(user.file(&rerun, "")).end("failed", None, 35 * DAY);
+    set_age(&user.file(&rerun, "end.json"), 35 * DAY);
     user.expect(0, "jobs");
     assert!(!user.file(&lost, "").exists());
 
     user.finish_job("train", "true");
     user.expect(0, "wait train");
-}
-
-#[test]
-fn forced_rerun_keeps_cancellation_pending() {
-    let user = User::new();
-    let lost = user.lose_job("train");
-    fs::write(user.file(&lost, "cancel"), "").unwrap();
-
-    user.finish_submission(&mut user.0.hosts[0].job_command("rerun --force train"));
-    assert!(!user.file(&lost, "end.json").exists());
 }
 
 #[test]
