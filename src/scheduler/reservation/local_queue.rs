@@ -113,6 +113,8 @@ struct Entry {
     first_active_unix_seconds: Option<u64>,
     /// When one of the user's earlier jobs last started while this one waited.
     earlier_start_unix_seconds: Option<u64>,
+    /// Whether the job has ever been reported as starting. It waits again if its login fails.
+    has_tried_to_start: bool,
     /// The number of sleeping jobs that this one represents, so that target hosts can count them as waiting.
     followers: u32,
 }
@@ -304,6 +306,7 @@ impl UserQueue {
             position: QueuePosition { has_turn: false, ahead: 0 },
             first_active_unix_seconds: None,
             earlier_start_unix_seconds: None,
+            has_tried_to_start: false,
             followers: 0,
         });
 
@@ -317,9 +320,17 @@ impl UserQueue {
     }
 
     /// Notes a job's start on the user's later jobs, which target hosts then serve after those of other users with an
-    /// equal share. A job without GPUs costs no GPU job its place.
+    /// equal share. A job without GPUs costs no GPU job its place, and one that reserves nothing costs no job its place.
+    ///
+    /// Only the first try counts, or a job whose logins keep failing would keep its user's other jobs at the back.
     fn record_start(&mut self, time: ClockReadings, key: (u64, JobId)) {
-        let has_gpus = self.entries[&key].request.resources.gpus > 0;
+        let Some(entry) = self.entries.get_mut(&key) else { return };
+        if entry.has_tried_to_start || entry.request.resources.is_empty() {
+            return;
+        }
+        entry.has_tried_to_start = true;
+
+        let has_gpus = entry.request.resources.gpus > 0;
         for (_, later) in self.entries.range_mut(key..).skip(1) {
             if has_gpus || later.request.resources.gpus == 0 {
                 later.earlier_start_unix_seconds = Some(time.unix_micros / MICROS_PER_SECOND);

@@ -166,6 +166,27 @@ fn cpu_job_dates_no_gpu_job() {
 }
 
 #[test]
+fn repeated_login_dates_jobs_once() {
+    let jobs = [1, 2].map(|number| job(number, 0));
+    let mut queue = queue_of(&jobs);
+    for now in [20, 30] {
+        report_at(&mut queue, now, &jobs[0], 0, Some(WaitReason::Starting));
+        report_at(&mut queue, now + 1, &jobs[0], 0, None);
+    }
+    assert_eq!(stated_second(&queue, &jobs[1]), 20);
+}
+
+#[test]
+fn plain_login_dates_no_job() {
+    let login = JobRequest { resources: Resources::default(), ..job(1, 1) };
+    let cpu_job = JobRequest { resources: Resources { cpus: 1, ..Resources::default() }, ..job(2, 2) };
+    let jobs = [login, cpu_job];
+    let mut queue = queue_of(&jobs);
+    report_at(&mut queue, 20, &jobs[0], 0, Some(WaitReason::Starting));
+    assert_eq!(stated_second(&queue, &jobs[1]), 2);
+}
+
+#[test]
 fn other_claims_state_their_first_turn() {
     let (first, shell) = (job(1, 0), job(2, 0));
     let ranks = JobRequest { hosts: 2, ..job(3, 1) };
