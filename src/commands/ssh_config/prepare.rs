@@ -32,7 +32,7 @@ use crate::os::shell;
 /// Stays below the ten unauthenticated connections that a jump host's sshd accepts by default (MaxStartups).
 const CONCURRENT_LOGINS_MAX: usize = 8;
 
-const NO_USER_KEY_CAUSE: &str = "Permission denied, and you have no ssh key file";
+const NO_USER_KEY_CAUSE: &str = "Permission denied";
 
 enum LoginCheckResult {
     Succeeded,
