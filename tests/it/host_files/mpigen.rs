@@ -124,7 +124,7 @@ fn file_is_unchanged_if_no_host_is_eligible() {
     };
     let collector_only =
         FakeDaemon::with_hosts(vec![HostView { collector: true, ..host_with_load("watcher", 0.0, 4, 8) }]);
-    check_failure(&run(&collector_only), 4, "no host is eligible (excluded: 1 ", "restart its daemon without -c");
+    check_failure(&run(&collector_only), 4, "no host is eligible (excluded: 1 ", "restart this daemon without -c");
     let local_host = HostView { load1_hundredths: None, ..host_with_load("node1", 0.0, 4, 8) };
     let just_started = HostTable { up_seconds: 1, ..table(vec![local_host]) };
     let daemon = FakeDaemon::with_behavior(Behavior::Table(Box::new(just_started)));

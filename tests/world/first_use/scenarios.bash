@@ -174,7 +174,7 @@ start_name_server() {
 # Runs the command that a lone collector suggests.
 add_worker() {
     exits 125 smarterSSH -- hostname
-    stderr_has 'no peers yet; add hosts .*; to add a worker'
+    stderr_has 'no peers yet; run .*peermon join HOST.*; to add a worker'
     exits 0 sh -c "$(sed -n 's/.*to add a worker on this machine: //p' "$LAB_DIR/stderr.log") $*"
     omits warning cat "$LAB_DIR/stderr.log"
 }
