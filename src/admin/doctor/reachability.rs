@@ -165,19 +165,35 @@ pub(crate) fn check_seeds(input: &DoctorInput) -> Finding {
         is_deployed_network: input.deployment.is_some(),
         has_only_loopback: addresses::has_only_loopback(),
         sudo: input.sudo_prefix(),
-        are_silent_seeds_down: are_silent_seeds_down(checkup, &input.known_hosts(&running_daemon.table)),
+        silent_seeds: classify_silent_seeds(checkup, &input.known_hosts(&running_daemon.table)),
     };
     evaluate_seeds(checkup, &running_daemon.status, &context, |port| {
         firewall::open_ports_command(port, input.daemon_scope)
     })
 }
 
-/// Whether no silent seed is known to be running. A seed that has long been off is unknown.
-fn are_silent_seeds_down(checkup: &Checkup, known_hosts: &HostTable) -> bool {
-    checkup.seeds.iter().filter(|seed| seed.state == SeedState::Silent).all(|seed| {
+/// What the host table says about the seeds that did not respond.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SilentSeeds {
+    /// At least one is running.
+    Running,
+    /// None is known to be running, but one is not in the table. It may have long been off, or have another key.
+    Unknown,
+    Down,
+}
+
+fn classify_silent_seeds(checkup: &Checkup, known_hosts: &HostTable) -> SilentSeeds {
+    let mut result = SilentSeeds::Down;
+    for seed in checkup.seeds.iter().filter(|seed| seed.state == SeedState::Silent) {
         let hosts = find_hosts_by_name(&known_hosts.hosts, host_part_of_address(&seed.machine));
-        hosts.iter().all(|host| !host.state.is_available())
-    })
+        if hosts.iter().any(|host| host.state.is_available()) {
+            return SilentSeeds::Running;
+        }
+        if hosts.is_empty() {
+            result = SilentSeeds::Unknown;
+        }
+    }
+    result
 }
 
 /// The paths and commands used in suggested fixes.
@@ -196,8 +212,7 @@ struct SeedFixContext<'a> {
     has_only_loopback: bool,
     /// The prefix of a command that changes the seed list.
     sudo: &'a str,
-    /// The seeds' silence is no sign of a firewall.
-    are_silent_seeds_down: bool,
+    silent_seeds: SilentSeeds,
 }
 
 /// Passes if all probed seeds answer, warns if only some do, and fails if none does. The special cases come first:
@@ -254,16 +269,17 @@ fn evaluate_seeds(
     if are_all_seeds_silent && checkup.peers.iter().any(|peer| peer.reach == Reachability::Reaches) {
         let first = resolved_seeds[0];
         let port = status.port;
-        let mut finding = if context.are_silent_seeds_down {
-            warn_about_down_seeds(&summary, first, status, context, &open_ports_command(port))
-        } else {
+        let mut finding = if context.silent_seeds == SilentSeeds::Running {
             report_blocked_replies(&summary, status, context, open_ports_command(port))
+        } else {
+            warn_about_down_seeds(&summary, first, status, context, &open_ports_command(port))
         };
 
         if let Some(seed) = failing_seeds.iter().find(|seed| seed.state == SeedState::Unresolved) {
             finding.message += &format!("; {} does not resolve", seed.machine);
         }
         if let Some(fix) = &mut finding.fix
+            && context.silent_seeds != SilentSeeds::Down
             && status.keyed
             && !context.is_deployed_network
         {
@@ -459,7 +475,7 @@ mod tests {
             doctor_command: "peermon doctor",
             has_only_loopback: false,
             sudo: "",
-            are_silent_seeds_down: false,
+            silent_seeds: SilentSeeds::Running,
         }
     }
 
@@ -591,7 +607,7 @@ mod tests {
     #[test]
     fn down_seed_warning_names_other_causes() {
         let seeds = checkup(peer(Reachability::Reaches), &[("a:1", SeedState::Silent), ("b:1", SeedState::Unresolved)]);
-        let context = SeedFixContext { are_silent_seeds_down: true, ..fix_context("m.txt") };
+        let context = SeedFixContext { silent_seeds: SilentSeeds::Unknown, ..fix_context("m.txt") };
         let finding = evaluate_seeds(&seeds, &status(), &context, |_| String::new());
 
         assert_eq!(finding.verdict, CheckVerdict::Warn);
