@@ -738,7 +738,7 @@ fn unit_is_enabled_and_started_under_systemd() {
 fn user_daemons_are_left_running() {
     let Some(machine) = fresh_machine() else { return };
     install(&machine, "");
-    machine.stdout_of("useradd -m ben");
+    machine.stdout_of("mount -t tmpfs -o mode=755 tmpfs /home && useradd -m ben");
     machine.spawn_daemon(
         "setpriv --reuid=ben --regid=ben --clear-groups env HOME=/home/ben peermon daemon -u -p 3000 -l 3000",
     );
