@@ -203,7 +203,8 @@ joins_after_mistakes() {
     # Neither the quick start's last step nor an upgrade asks for a code, even if the seed is off.
     type_line "$1 --join node2:1288"
     run_on node1 ip link set eth0 down
-    host=node2 on_terminal "$1 --join node1:1288" &>"$screen" </dev/null
+    # This spelling is not in the seed list yet, so the daemon restarts and forgets node1.
+    host=node2 on_terminal "$1 --join node1" &>"$screen" </dev/null
     shows 'warning: no response yet'
 }
 
