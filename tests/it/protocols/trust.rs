@@ -25,10 +25,12 @@ fn client_sandbox() -> Option<(Sandbox, PathBuf)> {
         return None;
     }
     let sandbox = Sandbox::new();
-    fs::set_permissions(sandbox.home.path(), Permissions::from_mode(0o755)).unwrap();
     let executable = sandbox.home.path().join("peermon");
     copy_binary(&executable);
-    fs::create_dir_all(sandbox.home.path().join("run/peermon")).unwrap();
+    fs::create_dir(sandbox.home.path().join("run/peermon")).unwrap();
+    for dir in ["", "run", "run/peermon"] {
+        fs::set_permissions(sandbox.home.path().join(dir), Permissions::from_mode(0o755)).unwrap();
+    }
     Some((sandbox, executable))
 }
 
