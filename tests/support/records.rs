@@ -36,7 +36,12 @@ impl Records {
 
 impl Record {
     pub fn start(self, host: &str) -> Self {
-        let owner = json!({"host": host, "boot_id": "another", "pid_namespace": 1, "pid": 4242, "start_ticks": 1});
+        self.start_on_machine(host, host)
+    }
+
+    /// `host` is the name that the daemon advertises, and `machine` the kernel's host name.
+    pub fn start_on_machine(self, host: &str, machine: &str) -> Self {
+        let owner = json!({"host": machine, "boot_id": "another", "pid_namespace": 1, "pid": 4242, "start_ticks": 1});
         self.write("start.json", json!({"event": "started", "at": seconds_ago(50), "hosts": [host], "owner": owner}))
     }
 

@@ -45,8 +45,8 @@ impl User {
     /// Returns a job that can be rerun, and whose host neither lists it nor confirms its end.
     fn lose_job(&self, name: &str) -> String {
         let id = self.finish_job(name, "false");
-        // The supervisor's host is then called node1, which is not this machine's name.
-        Record(self.file(&id, "")).start("node1");
+        // This machine could confirm the end, and may itself be called node1.
+        Record(self.file(&id, "")).start_on_machine("node1", "another.invalid");
         fs::remove_file(self.file(&id, "end.json")).unwrap();
         eventually(|| ensure(self.expect(0, "jobs --state lost").stdout.contains(&id), "the job is not lost"));
         id
