@@ -19,6 +19,7 @@ echo big >big.tar
 echo 42 >results/answer
 mkdir -p ~/.parallel
 touch ~/.parallel/will-cite
+mount -t tmpfs tmpfs /etc/clustershell/groups.conf.d
 mount -t tmpfs tmpfs /srv
 git init -q --bare /srv/thesis.git
 ln -sf /mnt/peermon /mnt/stand-ins/autoMPIgen

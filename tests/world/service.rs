@@ -165,6 +165,7 @@ fn check_sandboxed_daemon(machine: &Machine, tracer: &str) {
         "{submitter_pending} {other_user_pending}"
     );
     // An ordinary user cannot submit facts for this host.
+    machine.stdout_of("mount -t tmpfs -o mode=755 tmpfs /srv");
     machine.stdout_of(
         "install -d /srv/facts && printf '#!/bin/sh\necho licences=99\n' >/srv/facts/a && chmod 755 /srv/facts/a",
     );
@@ -406,7 +407,7 @@ const UNPACK_OPENRC: &str = r#"
 set -e
 cd /mnt/openrc
 for package in *.deb; do dpkg-deb --extract "$package" all; done
-tar -C all -c . | tar -C / -x --keep-directory-symlink
+(cd all && tar -c -- *) | tar -C / -x --keep-directory-symlink
 mkdir -p /run/openrc && echo default >/run/openrc/softlevel
 mkdir -p /etc/runlevels/default
 # Do not start any of this machine's other services.
