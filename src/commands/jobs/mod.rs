@@ -226,7 +226,10 @@ fn select_jobs(session: &JobSession, args: &JobsArgs) -> Result<Selection, Failu
     }
 
     let mut snapshot = session.snapshot(if args.all { JobScope::All } else { JobScope::Own })?;
-    snapshot.stored.retain(|job| !session.store.remove_if_expired(job));
+    let is_list_incomplete = snapshot.daemon_error.is_some() || !snapshot.list.silent_hosts.is_empty();
+    let may_be_running = |id| is_list_incomplete || snapshot.list.jobs.iter().any(|job| job.id == id);
+    snapshot.stored.retain(|job| !session.store.remove_if_expired(job, &may_be_running));
+
     let known: BTreeMap<_, _> = snapshot.stored.iter().map(|job| (job.record.id, &job.progress)).collect();
     let progress = |id| known.get(&id).map_or_else(|| session.store.progress(id), |progress| Ok((*progress).clone()));
     session.store.expire_saved_submissions(progress);

@@ -252,7 +252,8 @@ impl JobStore {
         let names = self.entry_names().unwrap_or_default();
         let is_old = |name: &&String| self.is_older_than(&self.path.join(name), Duration::from_secs(RETENTION_SECONDS));
         for job in names.iter().filter(is_old).flat_map(|name| name.parse()).flat_map(|id| self.load(id)) {
-            self.remove_if_expired(&job);
+            // Without the daemon's list, any job that has no end may be running.
+            self.remove_if_expired(&job, &|_| true);
         }
 
         for path in names.iter().filter(|name| name.starts_with(TEMP_DIR_PREFIX)).map(|name| self.path.join(name)) {
@@ -262,27 +263,31 @@ impl JobStore {
         }
     }
 
-    /// Removes the record if the job ended 30 days ago, and returns whether it did.
-    pub fn remove_if_expired(&self, StoredJob { record, progress }: &StoredJob) -> bool {
-        if !matches!(progress, JobProgress::Ended(_, end) if self.has_ended_for(record.id, end, RETENTION_SECONDS)) {
+    /// Removes the record if the job ended 30 days ago, and returns whether it did. `may_be_running` is asked about a
+    /// rerun's original that has no end.
+    pub fn remove_if_expired(&self, job: &StoredJob, may_be_running: &impl Fn(JobId) -> bool) -> bool {
+        let JobProgress::Ended(_, end) = &job.progress else { return false };
+        if !self.has_ended_for(job.record.id, end, RETENTION_SECONDS) {
             return false;
         }
-        self.remove_with_lost_original(record)
+        self.remove_with_lost_original(&job.record, may_be_running)
     }
 
     /// Removes a record, and that of the job that it repeats if that job has no end. Such a job was rerun by force, and
-    /// would otherwise never expire. A record that contains the job's log stays, because a log is never removed.
-    fn remove_with_lost_original(&self, record: &JobRecord) -> bool {
-        if record.log.starts_with(self.dir(record.id)) || self.remove(record.id).is_err() {
+    /// would otherwise never expire. Both stay while it may be running. A record that contains the job's log stays,
+    /// because a log is never removed.
+    fn remove_with_lost_original(&self, record: &JobRecord, may_be_running: &impl Fn(JobId) -> bool) -> bool {
+        if record.log.starts_with(self.dir(record.id)) {
             return false;
         }
 
         if let Some(Ok(original)) = record.rerun_of().map(|id| self.load(id))
             && matches!(original.progress, JobProgress::Started(_))
+            && (may_be_running(original.record.id) || !self.remove_with_lost_original(&original.record, may_be_running))
         {
-            self.remove_with_lost_original(&original.record);
+            return false;
         }
-        true
+        self.remove(record.id).is_ok()
     }
 
     fn entry_names(&self) -> io::Result<Vec<String>> {

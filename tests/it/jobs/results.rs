@@ -297,6 +297,31 @@ fn forced_rerun_lets_original_expire() {
 }
 
 #[test]
+fn running_original_outlives_its_rerun() {
+    let user = User::new();
+    let host = &user.0.hosts[0];
+    let script = "mkdir ~/started || exit 0; until [ -e ~/finish ] || [ ! -e ~/started ]; do sleep 0.1; done; exit 3";
+    let original = expect_exit(0, &mut user.0.shell("run --detach", script)).stdout.trim().to_owned();
+    eventually(|| ensure(host.path("started").exists(), "the job has not started"));
+
+    // This end stands in for the outage in which the job seemed lost.
+    Record(user.file(&original, "")).end("failed", Some(1), 0);
+    let rerun = user.finish_submission(&mut host.job_command(&format!("rerun --force {original}")));
+    fs::remove_file(user.file(&original, "end.json")).unwrap();
+    Record(user.file(&rerun, "")).end("cancelled", None, 35 * DAY);
+    set_age(&user.file(&rerun, "end.json"), 35 * DAY);
+    set_age(&user.file(&rerun, ""), 35 * DAY);
+
+    user.expect(0, "jobs");
+    fs::remove_dir_all(user.file("last-use", "")).unwrap();
+    expect_exit(0, host.job_command("hold runner").arg(user.file("", "")));
+    assert!(user.file(&original, "").exists());
+
+    host.write("finish", "");
+    user.expect(3, &format!("wait {original}"));
+}
+
+#[test]
 fn rerun_continues_after_failed_submissions() {
     let user = User::new();
     let program = user.0.directory.path().join("false");
