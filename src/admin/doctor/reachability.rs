@@ -332,6 +332,7 @@ fn warn_about_down_seeds(
     context: &SeedFixContext<'_>,
     open_ports_command: &str,
 ) -> Finding {
+    let state = if context.silent_seeds == SilentSeeds::Down { "down" } else { "probably down" };
     let key_note = if status.keyed { ", or have returned with another key" } else { "" };
     let mut fix = format!(
         "if they are running: {}; if that passes, replies to port {} may be blocked here: {open_ports_command}",
@@ -342,7 +343,7 @@ fn warn_about_down_seeds(
         let file = shell::quote_path(context.file);
         fix = format!("add a host that stays on to {file} and {}; {fix}", context.reload_daemon_command);
     }
-    DoctorCheck::Seeds.warn(format!("{summary}: the seeds are down{key_note}"), fix)
+    DoctorCheck::Seeds.warn(format!("{summary}: the seeds are {state}{key_note}"), fix)
 }
 
 /// The commands that give this host and `seed` the same key. If this host has peers, it keeps its key and the seed
