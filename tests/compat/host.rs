@@ -1,7 +1,9 @@
 //! The loopback host on which the fixtures were recorded.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 
+use crate::support::c_programs;
 pub use crate::support::daemon::Host;
 
 const PRESSURE: &str =
@@ -26,8 +28,8 @@ const PROC_FILES: &[(&str, &str)] = &[
 const RECORDING_LOGIN: &str = r#"mkdir connected 2>/dev/null || exit 255
 printf %s "$1" >command
 LOGIN
-exec < <(tee orders 2>/dev/null)
-exec > >(tee reports 2>/dev/null)
+exec < <(./copy-stream orders 2>/dev/null)
+exec > >(./copy-stream reports 2>/dev/null)
 "#;
 
 /// A host with one GPU, whose daemon is not running yet.
@@ -52,6 +54,7 @@ impl Host {
 /// Installs the stand-in ssh with `host` as node1. It runs the shell commands `login` first.
 pub fn install_recording_ssh(host: &Host, login: &str) {
     host.install_ssh([("node1", host)]);
+    symlink(c_programs::copy_stream(), host.path("copy-stream")).unwrap();
     host.install_sshd(&RECORDING_LOGIN.replace("LOGIN", login));
 }
 

@@ -393,7 +393,7 @@ pub fn record(directory: &Path) {
     let record_scenario = |scenario: &Scenario| {
         let mut host = start_host(scenario, scenario.login);
         let result = run_caller(&host, scenario, || ());
-        // Stopping the daemon gives tee time to write the last frames.
+        // Stopping the daemon gives the login time to copy the last frames.
         host.stop();
         let fields = [
             ("command", fixture::read(&host.path("command"))),

@@ -4,9 +4,9 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
+use super::c_programs;
 use super::command::binary;
 use super::daemon::{CLIENT_PORT, Host};
-use super::default_signals;
 
 /// The client. `hosts` has a link to the home directory of each destination.
 const SSH: &str = r#"exec bash -c '
@@ -33,7 +33,7 @@ impl Host {
     /// remote command in `$1`.
     pub fn install_sshd(&self, login: &str) {
         self.sandbox.write_script("sshd", &SSHD.replace("CLIENT_PORT_NUMBER", &CLIENT_PORT.to_string()));
-        symlink(default_signals::program(), self.path("default-signals")).unwrap();
+        symlink(c_programs::default_signals(), self.path("default-signals")).unwrap();
         self.write("login", login);
         fs::create_dir(self.path("bin")).unwrap();
         symlink(binary(), self.path("bin/peermon")).unwrap();

@@ -2,9 +2,9 @@
 //! table rows, and skipping of tests that cannot run on this machine.
 #![allow(dead_code, reason = "each target uses some of it")]
 
+pub mod c_programs;
 pub mod command;
 pub mod daemon;
-pub mod default_signals;
 pub mod department;
 pub mod fake_daemon;
 pub mod kernel;

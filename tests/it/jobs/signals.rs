@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::Signal;
 
 use super::fixture::{Caller, Cluster, wait_until_ended};
-use crate::support::default_signals;
+use crate::support::c_programs;
 
 /// Starts `command` with default signal dispositions. The test runner ignores SIGINT if a script runs it with `&`.
 fn spawn_with_default_signals(command: &Command) -> Caller {
-    let mut wrapper = Command::new(default_signals::program());
+    let mut wrapper = Command::new(c_programs::default_signals());
     wrapper.arg(command.get_program()).args(command.get_args());
     wrapper.env_clear().envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
     Caller::spawn(wrapper.current_dir(command.get_current_dir().unwrap()).stdin(Stdio::null()))
