@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::facts::{Drain, HealthCheckLevel, HealthCheckResult, HostFacts, Problem, Severity};
+use crate::facts::{Drain, HealthCheckLevel, HealthCheckResult, HostFacts, Problem, Severity, UserPresence};
 use crate::model::{BackfillMessage, HistoryPeriod, HistoryQuery, HostHistory, HostName, OptionalFacts};
 
 fn host(name: &str, load: f64) -> HostView {
@@ -450,6 +450,41 @@ fn silent_peer_is_asked_ever_less_often() {
         requests_by_hour[step as usize / 720] += usize::from(request.is_some());
     }
     assert_eq!(requests_by_hour, [12, 3, 3, 0]);
+}
+
+/// A history of 210 steps in which two users are logged in to host "a".
+fn history_with_users(should_record_user_counts: bool) -> (History, Timestamp) {
+    let mut facts = HostFacts::default();
+    UserPresence { users: 2, ..UserPresence::default() }.add_to_facts(&mut facts, &[]);
+    let occupied = HostView { further: facts.report_facts, ..host("a", 0.5) };
+
+    let mut history = History::new(START, 24, should_record_user_counts);
+    let now = record_steps(&mut history, 0..=210, &[occupied, host("b", 0.5)]);
+    (history, now)
+}
+
+#[test]
+fn user_counts_are_recorded_only_on_request() {
+    for should_record in [false, true] {
+        let (history, now) = history_with_users(should_record);
+        let figures = host_history(&history, now, "a").recent.figures;
+        assert_eq!(figures.iter().any(|figure| figure.figure == "users"), should_record);
+    }
+}
+
+#[test]
+fn user_counts_are_not_sent_to_peers() {
+    let mut requester = History::new(START.after(STEP_DURATION * 200), 24, true);
+    let now = record_steps(&mut requester, 200..=210, &[host("a", 0.5), host("b", 0.5)]);
+    let requester_id = host("b", 0.5).id;
+    let (_, request) = requester.next_backfill_request(now, requester_id, || live(&[host("a", 0.5).id])).unwrap();
+    let answer = |should_record| {
+        let (mut responder, _) = history_with_users(should_record);
+        responder.handle_backfill_message(now, requester_id, &request, &mut 0)
+    };
+
+    assert!(answer(true).len() > 1, "there must be readings before the end marker");
+    assert_eq!(answer(true), answer(false));
 }
 
 /// A new daemon that has sent a request to a malicious peer.

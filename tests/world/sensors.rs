@@ -1,6 +1,7 @@
 //! A private daemon and its sensor processes, on a machine with a stub of the NVIDIA driver.
 
 use std::fs;
+use std::net::Ipv4Addr;
 use std::os::unix::fs::DirBuilderExt;
 use std::thread;
 use std::time::Duration;
@@ -10,7 +11,8 @@ use peermon::facts::Gpus;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::daemon::Host;
+use crate::support::command::write_executable;
+use crate::support::daemon::{GOSSIP_PORT, Host};
 use crate::support::shifted_clock;
 use crate::support::trusted::trusted_tempdir;
 use crate::support::wait::{ensure, eventually_within};
@@ -42,6 +44,24 @@ impl Workstation {
         Some(Self { host, config_dir })
     }
 
+    /// Restarts the daemon in the network of `seed`, with a health check that passes.
+    fn restart_with_check(&mut self, name: &str, seed: Ipv4Addr) {
+        let directory = self.config_dir.path().join("peermon");
+        fs::write(directory.join("machines.txt"), format!("{seed}:{GOSSIP_PORT}\n")).unwrap();
+        fs::write(directory.join("valid_ips.txt"), "127.0.0.0/8\n").unwrap();
+
+        fs::DirBuilder::new().mode(0o755).create(directory.join("checks.d")).unwrap();
+        let check = format!("#!/bin/sh\n# every: 5s\nread code <{}\nexit $code\n", self.host.path("code").display());
+        write_executable(&directory.join("checks.d/door"), &check);
+        self.set_check_exit_code(0);
+
+        self.host.start(name);
+    }
+
+    fn set_check_exit_code(&self, code: u8) {
+        self.host.write("code", format!("{code}\n"));
+    }
+
     /// Runs `peermon` with `args` against the daemon and returns whether it succeeded.
     fn run(&self, args: &[&str]) -> bool {
         self.host.command("").args(args).status().unwrap().success()
@@ -50,7 +70,8 @@ impl Workstation {
     /// Returns the daemon's row for the local host.
     fn local_row(&self) -> Option<Value> {
         let table: Value = serde_json::from_str(&self.host.run("query --all --json").stdout).ok()?;
-        Some(table["nodes"][0].clone())
+        let rows = table["nodes"].as_array()?;
+        rows.iter().find(|row| row["address"] == self.host.address.to_string()).cloned()
     }
 
     #[track_caller]
@@ -163,6 +184,27 @@ fn failed_health_check_drains_host_until_it_passes() {
     );
     fs::write(&exit_code_file, "0\n").unwrap();
     machine.wait_until("the check passes again", timeout, |row| has_check_state(row, "", false));
+}
+
+#[test]
+fn common_failure_drains_one_of_two_hosts() {
+    let Some(mut first) = Workstation::start() else { return };
+    let Some(mut second) = Workstation::start() else { return };
+    let seed = first.host.address;
+    first.restart_with_check("first", seed);
+    second.restart_with_check("second", seed);
+    let timeout = Duration::from_secs(90);
+
+    first.set_check_exit_code(2);
+    second.host.wait_for("query --all --output csv --fields name,drained", "first,true");
+    second.set_check_exit_code(2);
+    second.wait_until("the second check fails", timeout, |row| row["failing"] == true);
+    // This is longer than the daemon's `DRAIN_DELAY_MIN`.
+    thread::sleep(Duration::from_secs(10));
+    assert_eq!(second.local_row().unwrap()["drained"], false);
+
+    first.set_check_exit_code(0);
+    second.wait_until("the second host may drain now", timeout, |row| row["drained"] == true);
 }
 
 #[test]

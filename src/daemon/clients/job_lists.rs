@@ -118,3 +118,39 @@ fn merge(CollectedJobs { local, mut peers, older_hosts }: CollectedJobs) -> JobL
     silent_hosts.dedup();
     JobList { silent_hosts, older_hosts, ..builder.finish() }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::daemon::clients::tests::core_channel;
+
+    /// Whether user 0 may start a listing while each of `busy_users` has one in progress.
+    fn starts_listing(busy_users: impl Iterator<Item = UserId>) -> bool {
+        // The threads run until this sender is dropped.
+        let (_sender, receiver) = channel::bounded::<Vec<u8>>(0);
+        let mut tasks = JobListingTasks::default();
+        for (ticket, user) in (1..).zip(busy_users) {
+            let waiting = receiver.clone();
+            let thread = thread::spawn(move || drop(waiting.recv()));
+            tasks.0.insert((user, ticket), (thread, receiver.clone()));
+        }
+
+        let (core, _) = core_channel();
+        tasks.poll(UserId(0), 0, JobScope::Public, &core);
+        tasks.0.contains_key(&(UserId(0), 0))
+    }
+
+    #[test]
+    fn listings_of_one_user_are_limited() {
+        let own_listings = |count| std::iter::repeat_n(UserId(0), count);
+        assert!(starts_listing(own_listings(LISTINGS_PER_USER_MAX - 1)));
+        assert!(!starts_listing(own_listings(LISTINGS_PER_USER_MAX)));
+    }
+
+    #[test]
+    fn listings_of_all_users_are_limited() {
+        let other_listings = |count| (1..).map(UserId).take(count);
+        assert!(starts_listing(other_listings(CONCURRENT_LISTINGS_MAX - 1)));
+        assert!(!starts_listing(other_listings(CONCURRENT_LISTINGS_MAX)));
+    }
+}

@@ -30,7 +30,7 @@ const BOB: UserId = UserId(1_001);
 /// Longer than `REQUEST_TIMEOUT`, but shorter than `IDLE_TIMEOUT`.
 const TEST_TIMEOUT: Duration = Duration::from_secs(25);
 
-fn core_channel() -> (WakingSender<CoreCommand>, Receiver<CoreCommand>) {
+pub(super) fn core_channel() -> (WakingSender<CoreCommand>, Receiver<CoreCommand>) {
     let (sender, receiver) = channel::unbounded();
     (WakingSender { sender, waker: Arc::new(Waker::new().unwrap()) }, receiver)
 }
@@ -82,7 +82,8 @@ fn listen(dir: &tempfile::TempDir) -> UnixListener {
 fn oldest_connection_makes_room() {
     let dir = tempfile::tempdir().unwrap();
     let listener = listen(&dir);
-    let (mut handler, mut connections) = (handler(), Vec::new());
+    let mut handler = handler();
+    let mut connections = Vec::new();
     let times = [1, 2, 3].map(Timestamp::from_micros);
     for now in times {
         let _client = UnixStream::connect(dir.path().join("socket")).unwrap();
@@ -92,6 +93,23 @@ fn oldest_connection_makes_room() {
     let accepted_at: Vec<_> = connections.iter().map(|connection| connection.deadline.before(IDLE_TIMEOUT)).collect();
     assert_eq!(accepted_at, times[1..]);
     assert_eq!(clients_max(1 << 20), CLIENTS_MAX);
+}
+
+#[test]
+fn unsent_replies_are_limited() {
+    let reply = Arc::new(vec![0; UNSENT_BYTES_MAX / 2]);
+    let times = [1, 2, 3].map(Timestamp::from_micros);
+    let mut connections = Vec::new();
+    for now in times {
+        let (stream, _) = UnixStream::pair().unwrap();
+        connections.push(Connection::with_final_reply(now, Stream::Unix(stream), Arc::clone(&reply)));
+    }
+
+    enforce_unsent_bytes_limit(&mut connections);
+
+    let mut kept: Vec<_> = connections.iter().map(|connection| connection.deadline.before(REPLY_TIMEOUT)).collect();
+    kept.sort();
+    assert_eq!(kept, times[1..]);
 }
 
 #[test]
