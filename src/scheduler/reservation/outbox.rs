@@ -135,7 +135,8 @@ mod tests {
 
     #[test]
     fn empty_backlog_allows_no_new_burst() {
-        let (mut outbox, mut messages) = (ClaimOutbox::default(), Vec::new());
+        let mut outbox = ClaimOutbox::default();
+        let mut messages = Vec::new();
         for waiter in 0..300 {
             outbox.push(OutgoingClaim { host: HOST, claim: structured_claim(waiter), details: None });
             outbox.take_messages(NOW, &mut messages);

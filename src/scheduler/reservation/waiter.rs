@@ -416,7 +416,8 @@ mod tests {
 
     #[test]
     fn partial_grants_are_returned() {
-        let (mut waiter, now) = (waiter(WaitLimit::Forever).with_job(2, false), at_seconds(0));
+        let mut waiter = waiter(WaitLimit::Forever).with_job(2, false);
+        let now = at_seconds(0);
         let claim = waiter.build_claim(now, HOST, 1);
         assert_eq!(waiter.interpret_answer(now, HOST, Some(ClaimAnswer::Given(1))), Some(ClaimOutcome::Granted(1)));
         assert_eq!(waiter.cancel_partial_grants(), [(HOST, Claim { waits: true, ..claim.cancellation() })]);

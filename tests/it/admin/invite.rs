@@ -439,7 +439,8 @@ fn later_joiner_learns_of_earlier_one() {
         return;
     }
     let inviter = Host::new(9, 1).with_key().with_daemon();
-    let (first, second) = (Host::new(9, 2).with_daemon(), Host::new(9, 3));
+    let first = Host::new(9, 2).with_daemon();
+    let second = Host::new(9, 3);
     let invitation = inviter.invite("--uses 2");
     first.join(&inviter.address, &invitation.code).expect_success();
     inviter.wait_for("second host", || inviter.sandbox.run("query --all --count").stdout == "2\n");
@@ -455,7 +456,8 @@ fn invitation_survives_daemon_restart() {
     if kernel::skip_without(Feature::PeerCredentials) {
         return;
     }
-    let (mut inviter, peer) = (Host::new(10, 1).with_key().with_daemon(), Host::new(10, 2).with_daemon());
+    let mut inviter = Host::new(10, 1).with_key().with_daemon();
+    let peer = Host::new(10, 2).with_daemon();
     let invitation = inviter.invite("");
     peer.join(&inviter.address, &invitation.code).expect_success();
     invitation.wait_for_exit();

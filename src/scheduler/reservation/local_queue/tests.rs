@@ -188,7 +188,8 @@ fn plain_login_dates_no_job() {
 
 #[test]
 fn other_claims_state_their_first_turn() {
-    let (first, shell) = (job(1, 0), job(2, 0));
+    let first = job(1, 0);
+    let shell = job(2, 0);
     let ranks = JobRequest { hosts: 2, ..job(3, 1) };
     let mut queue = queue_of(std::slice::from_ref(&ranks));
     report_at(&mut queue, 10, &first, at(1).unix_micros - INTERACTIVE_HEAD_START_MICROS, None);

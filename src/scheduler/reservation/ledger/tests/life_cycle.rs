@@ -35,7 +35,8 @@ fn unwatched_reservation_ends_without_renewals() {
 #[test]
 fn only_the_requesting_host_cancels() {
     let mut ledger = ledger_with_free_gpus(1);
-    let (granted, waiting) = (claim(1, 1), queued_claim(2, 1));
+    let granted = claim(1, 1);
+    let waiting = queued_claim(2, 1);
     assert_eq!(ledger.submit_claim(0, 1, granted), Given(1));
     assert_eq!(ledger.submit_claim(0, 1, waiting), NotNow(0));
 
@@ -47,7 +48,8 @@ fn only_the_requesting_host_cancels() {
 #[test]
 fn recently_finished_requests_are_refused() {
     let mut ledger = ledger_with_free_gpus(0b11);
-    let (cancelled, ended) = (job_claim(1), job("ada", 2, 1));
+    let cancelled = job_claim(1);
+    let ended = job("ada", 2, 1);
     ledger.submit_claim(0, 1, cancelled.cancellation());
     assert!(ended.start(&mut ledger, 0));
     ended.end(&mut ledger, 0);
