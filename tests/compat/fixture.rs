@@ -10,8 +10,10 @@ use ciborium::Value;
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat/fixtures");
 
 /// The releases that have a directory of fixtures, oldest first.
-const RELEASES: &[&str] =
-    &["11a464b", "3373d26", "9c0b05fd", "061e0e00", "3ec7c9e7", "c744625e", "c542d0c5", "2ff35741", "66d9daf4"];
+const RELEASES: &[&str] = &[
+    "11a464b", "3373d26", "9c0b05fd", "061e0e00", "3ec7c9e7", "c744625e", "c542d0c5", "2ff35741", "66d9daf4",
+    "3596dc41",
+];
 
 pub fn directory(release: &str) -> PathBuf {
     Path::new(ROOT).join(release)
@@ -60,6 +62,11 @@ pub fn releases_with_occupancy() -> impl Iterator<Item = PathBuf> {
 /// The releases from 66d9daf4 on, which added a queue's list of accepted logins.
 pub fn releases_with_accepted_logins() -> impl Iterator<Item = PathBuf> {
     releases_from(8)
+}
+
+/// The releases from 3596dc41 on, which added the remembered answers of the name service.
+pub fn releases_with_known_names() -> impl Iterator<Item = PathBuf> {
+    releases_from(9)
 }
 
 pub fn read(path: &Path) -> String {

@@ -13,6 +13,7 @@ mod gpu_locks;
 mod host;
 mod job_records;
 mod jobs;
+mod known_names;
 mod occupancy_facts;
 mod outputs;
 mod placement_facts;
@@ -96,4 +97,5 @@ recorders! {
     record_job_list: frames::record_job_list,
     record_sticky_hosts: sticky_hosts::record,
     record_accepted_logins: accepted_logins::record,
+    record_known_names: known_names::record,
 }
