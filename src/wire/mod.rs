@@ -21,7 +21,7 @@ mod proptests;
 mod queue;
 mod record;
 #[cfg(test)]
-mod samples;
+pub(crate) mod samples;
 mod split;
 mod table;
 

@@ -158,3 +158,23 @@ fn advertised(host: &HostView, addresses: &[IpAddr]) -> Vec<IpAddr> {
 fn is_within(limit: Duration, unix_seconds: u64) -> bool {
     clock::wall_seconds().abs_diff(unix_seconds) < limit.as_secs()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::samples;
+
+    #[test]
+    fn remembered_address_needs_both_lookup_and_host() {
+        let directory = tempfile::tempdir().unwrap();
+        let names = KnownNames::open(directory.path().join("login1"));
+        let host = samples::host_view();
+        let other_address = IpAddr::from([192, 0, 2, 99]);
+
+        names.record(&host, &[host.address, other_address]);
+        assert_eq!(names.addresses(&host), [host.address]);
+
+        let moved_host = HostView { addresses: vec![other_address], ..host };
+        assert_eq!(names.addresses(&moved_host), Vec::<IpAddr>::new());
+    }
+}

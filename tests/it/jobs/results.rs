@@ -312,7 +312,9 @@ fn running_original_outlives_its_rerun() {
     set_age(&user.file(&rerun, "end.json"), 35 * DAY);
     set_age(&user.file(&rerun, ""), 35 * DAY);
 
+    // None of these may remove it: `jobs` with the daemon's list, `jobs` without it, and a runner.
     user.expect(0, "jobs");
+    host.job_command("jobs").env("PEERMON_SOCKET", host.path("missing.sock")).output().unwrap();
     fs::remove_dir_all(user.file("last-use", "")).unwrap();
     expect_exit(0, host.job_command("hold runner").arg(user.file("", "")));
     assert!(user.file(&original, "").exists());
