@@ -6,6 +6,10 @@ use crate::command::Outcome;
 use crate::install_system::{INSTALL_DIRS, check_contains};
 use crate::machine::{Machine, SOURCE};
 
+/// The entry of an installed package in dpkg's database.
+const PACKAGE_STATUS: &str =
+    "Package: peermon\nStatus: install ok installed\nMaintainer: x\nArchitecture: all\nVersion: 1.1\nDescription: x\n";
+
 /// Runs install.sh after `setup_script` and checks that it prints `message` and `hint` and changes nothing.
 #[track_caller]
 fn check_install_fails(machine: &Machine, setup_script: &str, arguments: &str, code: i32, message: &str, hint: &str) {
@@ -190,8 +194,7 @@ fn installer_refuses_to_overwrite_other_installation() {
         );
         machine.stdout_of(&format!("rm {path}"));
     }
-    let package = "Package: peermon\nStatus: install ok installed\nMaintainer: x\nArchitecture: all\nVersion: 1.1\nDescription: x\n";
-    fs::write(machine.path("/mnt/package"), package).unwrap();
+    fs::write(machine.path("/mnt/package"), PACKAGE_STATUS).unwrap();
     let setup_script = "{ echo; cat /mnt/package; } >>/var/lib/dpkg/status";
     check_install_fails(
         &machine,
@@ -200,6 +203,39 @@ fn installer_refuses_to_overwrite_other_installation() {
         1,
         "peermon is installed here as a package",
         "apt install ./peermon_*.deb",
+    );
+}
+
+#[test]
+fn installer_refuses_second_prefix() {
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
+    let setup_script = "mkdir -p /usr/share/peermon && touch /usr/share/peermon/installed";
+    for arguments in ["", "--uninstall --purge"] {
+        check_install_fails(&machine, setup_script, arguments, 1, "peermon is installed in /usr", "--prefix /usr");
+    }
+}
+
+#[test]
+fn purge_spares_key_of_unknown_daemon() {
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
+    let setup_script = "mkdir -p /etc/peermon && touch /etc/peermon/gossip.key /etc/init.d/peermon";
+    let message = "another installation uses the key";
+    check_install_fails(&machine, setup_script, "--uninstall --purge", 1, message, "stop its daemon");
+}
+
+#[test]
+fn purge_spares_key_of_package() {
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
+    machine.stdout_of("mkdir -p /usr/local/share/peermon && touch /usr/local/share/peermon/installed");
+    fs::write(machine.path("/mnt/package"), PACKAGE_STATUS).unwrap();
+    let setup_script = "{ echo; cat /mnt/package; } >>/var/lib/dpkg/status";
+    check_install_fails(
+        &machine,
+        setup_script,
+        "--uninstall --purge",
+        1,
+        "the peermon package also uses",
+        "omit --purge",
     );
 }
 

@@ -305,6 +305,44 @@ fn deb_installs_upgrades_and_purges_cleanly() {
     }
 }
 
+/// A machine with the package, whose daemon is not running. `setup_script` runs before the installation.
+fn machine_with_deb(setup_script: &str) -> Option<Machine> {
+    let deb = shared_deb()?;
+    let machine = Machine::new_for_admin("ada")?;
+    fs::copy(deb, machine.path("/mnt/peermon.deb")).unwrap();
+    machine.stdout_of("cd /usr/sbin && printf '#!/bin/sh\nexit 101\n' >policy-rc.d && chmod 755 policy-rc.d");
+
+    machine.stdout_of(setup_script);
+    machine.stdout_of("dpkg --no-triggers --install /mnt/peermon.deb 2>&1");
+    Some(machine)
+}
+
+#[test]
+fn deb_upgrade_keeps_network_open() {
+    let Some(machine) = machine_with_deb("") else { return };
+    machine.stdout_of("rm /etc/peermon/gossip.key");
+
+    machine.stdout_of("dpkg --no-triggers --install /mnt/peermon.deb 2>&1");
+    assert!(!machine.path("/etc/peermon/gossip.key").exists());
+}
+
+#[test]
+fn deb_purge_keeps_foreign_account() {
+    let Some(machine) = machine_with_deb("useradd --system --comment 'a person' peermon") else { return };
+
+    machine.stdout_of("dpkg --no-triggers --purge peermon 2>&1");
+    machine.stdout_of("id peermon");
+}
+
+#[test]
+fn deb_purge_keeps_key_of_other_installation() {
+    let Some(machine) = machine_with_deb("") else { return };
+    machine.stdout_of("mkdir -p /usr/local/share/peermon && touch /usr/local/share/peermon/installed");
+
+    machine.stdout_of("dpkg --no-triggers --purge peermon 2>&1");
+    assert!(machine.path("/etc/peermon/gossip.key").exists());
+}
+
 #[test]
 fn deb_builds_for_another_architecture() {
     let Some((_dir, deb)) = build_for(Path::new(PROJECT_DIR), "deb", "aarch64-unknown-linux-gnu") else { return };
