@@ -298,6 +298,13 @@ set_load 8 30
 eventually has_hosts 1 --where 'load > 20'
 echo "node8 $(host_key 8)" >~/.ssh/known_hosts
 attempts() { cat "$LAB_DIR"/sshd-[3-7].log | grep -c preauth; }
+
+# check_attempts COUNT: waits for the count first, because sshd may log an attempt after ssh has exited.
+check_attempts() {
+    eventually has_logged_attempts "$1"
+    same "$(attempts)" "$1"
+}
+has_logged_attempts() { [ "$(attempts)" -ge "$1" ]; }
 "#;
 
 #[test]
@@ -337,7 +344,7 @@ fn queue_stalls_if_no_host_key_is_known() {
         r#"
 # Each host is tried by the check, and by the first attended launch, which could have used a shared connection.
 for number in 1 2; do exits 255 'ssh-config prepare' peermon run --detach --exclude node8 -- true; done
-same "$(attempts)" 10
+check_attempts 10
 
 on 8 peermon drain --reason repair
 eventually has_hosts 5
@@ -358,15 +365,15 @@ fn changed_or_declined_host_keys_count() {
         r#"
 : >~/.ssh/config
 SSH_ASKPASS_REQUIRE=force SSH_ASKPASS=false exits 255 'is not known' peermon run -- true
-same "$(attempts)" 3
+check_attempts 3
 
 cat "$LAB_DIR"/[3-7]/key.pub >revoked
 exits 255 'has changed' peermon run -o "RevokedHostKeys \"$PWD/revoked\"" -- true
-same "$(attempts)" 6
+check_attempts 6
 
 echo "node3,node4,node5,node6,node7 $(host_key 8)" >>~/.ssh/known_hosts
 exits 255 'has changed' peermon run -- true
-same "$(attempts)" 9
+check_attempts 9
 "#
     ));
 }
