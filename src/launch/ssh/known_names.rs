@@ -162,13 +162,12 @@ fn is_within(limit: Duration, unix_seconds: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::samples;
 
     #[test]
     fn remembered_address_needs_both_lookup_and_host() {
         let directory = tempfile::tempdir().unwrap();
         let names = KnownNames::open(directory.path().join("login1"));
-        let host = samples::host_view();
+        let host = HostView::without_metrics("node1".parse().unwrap(), IpAddr::from([192, 0, 2, 1]), 0);
         let other_address = IpAddr::from([192, 0, 2, 99]);
 
         names.record(&host, &[host.address, other_address]);
