@@ -127,6 +127,12 @@ fn archive_runs_in_place_and_installs_without_rust() {
     assert_eq!(machine.available_hosts(), "ada\n");
 }
 
+/// The command that runs /mnt/play.yml. It moves Ansible's temporary files, whose default ignores HOME and lies in the real /root.
+fn playbook_command(options: &str) -> String {
+    let variables = format!("ANSIBLE_ROLES_PATH='{SOURCE}/packaging/ansible/roles' ANSIBLE_REMOTE_TMP=/tmp/ansible");
+    format!("cd /mnt && LC_ALL=C.UTF-8 {variables} ansible-playbook -c local {options} play.yml 2>&1")
+}
+
 /// Installs `file` with the Ansible role twice and checks that the second run changes nothing.
 #[track_caller]
 fn check_role(file: &Path) {
@@ -142,12 +148,8 @@ fn check_role(file: &Path) {
          peermon_key: \"{{{{ lookup('file', '/mnt/key', rstrip=false) }}}}\"\n"
     );
     fs::write(machine.path("/mnt/play.yml"), play).unwrap();
-    let run_playbook = || {
-        machine.stdout_of(&format!(
-            "cd /mnt && LC_ALL=C.UTF-8 ANSIBLE_ROLES_PATH='{SOURCE}/packaging/ansible/roles' ansible-playbook -c local -i localhost, \
-             -e ansible_python_interpreter=/usr/bin/python3 play.yml 2>&1"
-        ))
-    };
+    let command = playbook_command("-i localhost, -e ansible_python_interpreter=/usr/bin/python3");
+    let run_playbook = || machine.stdout_of(&command);
     let reload_handler = "RUNNING HANDLER [peermon : reload peermon]";
     check_contains(&run_playbook(), &["failed=0", reload_handler]);
     machine.stdout_of("cmp /mnt/key /etc/peermon/gossip.key");
@@ -173,9 +175,7 @@ fn ansible_role_refuses_seeds_as_text() {
     let run_playbook = |seeds: &str| {
         let inventory = format!("localhost peermon_file=/mnt/missing.deb peermon_machines={seeds}\n");
         fs::write(machine.path("/mnt/inventory"), inventory).unwrap();
-        let roles = format!("ANSIBLE_ROLES_PATH='{SOURCE}/packaging/ansible/roles'");
-        machine
-            .shell(&format!("cd /mnt && LC_ALL=C.UTF-8 {roles} ansible-playbook -c local -i inventory play.yml 2>&1"))
+        machine.shell(&playbook_command("-i inventory"))
     };
 
     check_contains(&run_playbook("server").stdout, &["peermon_machines must be a list", "failed=1"]);
