@@ -65,7 +65,10 @@ impl Listing {
         let mut selection = select_jobs(session, args)?;
         let reruns = selection.snapshot.stored.iter().filter(|job| job.record.rerun_of().is_some());
         let rerun_ids = reruns.map(|job| job.record.id).collect();
-        let jobs = selection.survey(session, &args.filter);
+        let mut jobs = selection.survey(session, &args.filter);
+        if args.jobs.is_empty() && args.filter.is_empty() {
+            remove_expired_lost_jobs(&session.store, &mut jobs);
+        }
 
         let shows_details = !args.jobs.is_empty() && selection.ids.iter().all(|id| selection.explicit_ids.contains(id));
         Ok(Self { selection, jobs, rerun_ids, shows_details, memories: BTreeMap::new() })
@@ -226,9 +229,8 @@ fn select_jobs(session: &JobSession, args: &JobsArgs) -> Result<Selection, Failu
     }
 
     let mut snapshot = session.snapshot(if args.all { JobScope::All } else { JobScope::Own })?;
-    let is_list_incomplete = snapshot.daemon_error.is_some() || !snapshot.list.silent_hosts.is_empty();
-    let may_be_running = |id| is_list_incomplete || snapshot.list.jobs.iter().any(|job| job.id == id);
-    snapshot.stored.retain(|job| !session.store.remove_if_expired(job, &may_be_running));
+    // Before the survey, any job that has no end may be running.
+    snapshot.stored.retain(|job| !session.store.remove_if_expired(job, &|_| true));
 
     let known: BTreeMap<_, _> = snapshot.stored.iter().map(|job| (job.record.id, &job.progress)).collect();
     let progress = |id| known.get(&id).map_or_else(|| session.store.progress(id), |progress| Ok((*progress).clone()));
@@ -238,6 +240,23 @@ fn select_jobs(session: &JobSession, args: &JobsArgs) -> Result<Selection, Failu
         omissions::warn_of_unusable_record(session, *id, error);
     }
     Ok(Selection { snapshot, ..Selection::default() })
+}
+
+/// Removes each lost job whose forced rerun has expired, together with that rerun, from the store and from `jobs`.
+fn remove_expired_lost_jobs(store: &JobStore, jobs: &mut Vec<Job>) {
+    let lost_ids: BTreeSet<JobId> =
+        jobs.iter().filter(|job| job.summary.state == JobState::Lost).map(|job| job.summary.id).collect();
+    let may_be_running = |id| !lost_ids.contains(&id);
+
+    let mut removed_ids = BTreeSet::new();
+    for stored in jobs.iter().filter_map(|job| job.stored.as_ref()) {
+        if let Some(original_id) = stored.record.rerun_of()
+            && store.remove_if_expired(stored, &may_be_running)
+        {
+            removed_ids.extend([stored.record.id, original_id]);
+        }
+    }
+    jobs.retain(|job| !removed_ids.contains(&job.summary.id));
 }
 
 fn record_details(store: &JobStore, job: &Job, has_been_rerun: bool) -> Option<DetachedJobDetails> {

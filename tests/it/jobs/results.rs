@@ -297,6 +297,20 @@ fn forced_rerun_lets_original_expire() {
 }
 
 #[test]
+fn unconfirmed_original_outlives_its_rerun() {
+    let user = User::new();
+    let original = user.lose_job("train");
+    let rerun = user.finish_submission(&mut user.0.hosts[0].job_command("rerun --force train"));
+    Record(user.file(&rerun, "")).end("failed", None, 35 * DAY);
+    set_age(&user.file(&rerun, "end.json"), 35 * DAY);
+
+    // The daemon has just started, so a host that it does not know may still be running the job.
+    Record(user.file(&original, "")).start_on_machine("node9", "another.invalid");
+    assert_mentions(&user.expect(0, "jobs").stdout, "running");
+    assert!(user.file(&original, "").exists() && user.file(&rerun, "").exists());
+}
+
+#[test]
 fn running_original_outlives_its_rerun() {
     let user = User::new();
     let host = &user.0.hosts[0];
