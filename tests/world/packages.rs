@@ -365,9 +365,12 @@ fn unknown_debian_architecture_is_reported() {
 
 #[test]
 fn rpm_has_expected_files_config_and_dependencies() {
-    let Some((_dir, rpm)) = build(Path::new(PROJECT_DIR), "rpm") else { return };
-    let path = rpm.to_str().unwrap();
-    let listing = run_tool("rpm", &["-qpl", path]).unwrap().stdout;
+    let Some((dir, rpm)) = build(Path::new(PROJECT_DIR), "rpm") else { return };
+    // Even a query creates a database, on Debian in the home directory.
+    let database = format!("--dbpath={}/db", dir.path().display());
+    let query = |option| run_tool("rpm", &[&database, "-qp", option, rpm.to_str().unwrap()]).unwrap().stdout;
+
+    let listing = query("-l");
     for module in ["/peermonlib/__init__.py", "/peermonlib/dask.py"] {
         assert!(listing.lines().any(|line| line.ends_with(module)), "{listing}");
     }
@@ -379,17 +382,17 @@ fn rpm_has_expected_files_config_and_dependencies() {
     ] {
         assert!(listing.lines().any(|line| line == file), "{file}: {listing}");
     }
-    let settings = run_tool("rpm", &["-qpc", path]).unwrap().stdout;
+    let settings = query("-c");
     assert_eq!(settings, "/etc/peermon/machines.txt\n/etc/peermon/peermon.toml\n/etc/peermon/valid_ips.txt\n");
-    let scripts = run_tool("rpm", &["-qp", "--scripts", path]).unwrap().stdout;
+    let scripts = query("--scripts");
     check_contains(&scripts, &["useradd", "peermon-dns", "systemctl preset peermon.service"]);
     // Dependencies are on files, because openSUSE and Fedora use different package names.
-    let requires = run_tool("rpm", &["-qp", "--requires", path]).unwrap().stdout;
+    let requires = query("--requires");
     check_contains(&requires, &["libc.so.6", "/usr/sbin/useradd"]);
     for requirement in requires.lines() {
         assert!(requirement.starts_with('/') || requirement.contains('('), "depends on a package name: {requirement}");
     }
-    let licences = run_tool("rpm", &["-qpL", path]).unwrap().stdout;
+    let licences = query("-L");
     for file in ["LICENSE-MIT", "LICENSE-APACHE", "THIRD-PARTY-NOTICES"] {
         assert!(licences.lines().any(|line| line == format!("/usr/share/licenses/peermon/{file}")), "{licences}");
     }
