@@ -8,6 +8,7 @@
 
 mod admin;
 mod department;
+mod dns;
 mod gpus;
 mod history;
 mod host_files;

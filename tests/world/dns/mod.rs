@@ -1,99 +1,29 @@
-//! `peermon dns-update` against real name servers and a misbehaving fake.
+//! `peermon dns-update` against real name servers, and tests that need root, the resolver or real time.
+//! The others are in `tests/it/dns`.
 
 mod aliases;
 mod bind;
 mod campus;
-mod count;
 mod docs;
-mod fake_server;
 mod hysteresis;
 mod invalid_input;
 mod knot;
 mod packaged;
 mod powerdns;
-mod preview;
 mod responses;
-mod selection;
 pub mod server;
 
 use std::collections::BTreeSet;
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
 
 use peermon::model::{HostState, HostView};
 use peermon::wire::client::HostTable;
 
-use crate::command::{Outcome, Sandbox, check_failure};
-use crate::fake_daemon::{Behavior, FakeDaemon, table};
-use crate::rows::host_with_load;
-
-/// The secret of the tests' keys.
-const SECRET: &str = "c2VjcmV0IG9mIHRoZSB0ZXN0cywgMzIgYnl0ZXMgbG9uZw==";
+use crate::command::{Outcome, check_failure};
+use crate::fake_daemon::{Behavior, table};
+use crate::support::dns_update::{SECRET, Updater, check_changed, key_block, lab_host, lab_hosts};
 
 /// A script that stands in for BusyBox's `timeout`, which lacks most of the GNU options.
 const MINIMAL_TIMEOUT: &str = r#"case $1 in -*) exit 1 ;; esac; exec /usr/bin/timeout "$@""#;
-
-/// A host that runs `peermon dns-update`, with a fake daemon.
-struct Updater {
-    sandbox: Sandbox,
-    daemon: FakeDaemon,
-}
-
-impl Updater {
-    fn with_hosts(hosts: Vec<HostView>) -> Self {
-        let sandbox = Sandbox::new();
-        // Accept the lab's network, since this machine is not in it.
-        sandbox.write_valid_ips("10.0.0\n");
-        Self { sandbox, daemon: FakeDaemon::with_hosts(hosts) }
-    }
-
-    fn set_hosts(&self, hosts: Vec<HostView>) {
-        self.set_table(table(hosts));
-    }
-
-    fn set_table(&self, table: HostTable) {
-        self.daemon.set_behavior(Behavior::Table(Box::new(table)));
-    }
-
-    fn run(&self, arguments: &str) -> Outcome {
-        self.sandbox
-            .peermon(&format!("dns-update {arguments}"))
-            .arg("--socket")
-            .arg(self.daemon.socket())
-            .output()
-            .unwrap()
-            .into()
-    }
-
-    /// Writes a file that only its owner can read.
-    fn write_private_file(&self, name: &str, text: &str) -> PathBuf {
-        let path = self.sandbox.home.path().join(name);
-        fs::write(&path, text).unwrap();
-        fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
-        path
-    }
-
-    /// Writes a key file.
-    fn write_key(&self, name: &str, algorithm: &str, secret: &str) -> PathBuf {
-        self.write_private_file(&format!("{name}.key"), &key_block(name, algorithm, secret))
-    }
-}
-
-fn key_block(name: &str, algorithm: &str, secret: &str) -> String {
-    format!("key \"{name}\" {{\n\talgorithm {algorithm};\n\tsecret \"{secret}\";\n}};\n")
-}
-
-/// A host at 10.0.0.`number` with 8 cores and this load.
-fn lab_host(number: u8, load: f64) -> HostView {
-    let address = [10, 0, 0, number].into();
-    HostView { address, addresses: vec![address], ..host_with_load(&format!("node{number}"), load, 8, 64) }
-}
-
-/// Ten hosts, best first. Their loads differ enough that there are no ties.
-fn lab_hosts() -> Vec<HostView> {
-    (1..=10).map(|number| lab_host(number, f64::from(number) * 2.0)).collect()
-}
 
 fn addresses(numbers: &[u8]) -> BTreeSet<String> {
     numbers.iter().map(|number| format!("10.0.0.{number}")).collect()
@@ -102,13 +32,6 @@ fn addresses(numbers: &[u8]) -> BTreeSet<String> {
 #[track_caller]
 fn check_quiet(outcome: &Outcome) {
     assert_eq!((outcome.stdout.as_str(), outcome.stderr.as_str(), outcome.code), ("", "", Some(0)), "{outcome:?}");
-}
-
-/// Checks that stderr is one line that reports this change.
-#[track_caller]
-fn check_changed(outcome: &Outcome, expected: &str) {
-    assert_eq!((outcome.stdout.as_str(), outcome.code), ("", Some(0)), "{outcome:?}");
-    assert!(outcome.stderr.lines().count() == 1 && outcome.stderr.contains(expected), "'{expected}' in {outcome:?}");
 }
 
 /// Checks a first publication, a run without changes and a change. All other records in the zone must remain.

@@ -4,10 +4,10 @@ use std::ops::RangeInclusive;
 
 use peermon::model::HostView;
 
-use super::fake_server::{Behavior, FakeServer};
-use super::{Updater, lab_host};
 use crate::command::Outcome;
 use crate::rows::with_user_count;
+use crate::support::dns_update::{Updater, lab_host};
+use crate::support::fake_name_server::{Behavior, FakeServer};
 
 fn desktops(numbers: RangeInclusive<u8>, load: f64, users: u32) -> Vec<HostView> {
     numbers.map(|number| with_user_count(lab_host(number, load), users)).collect()

@@ -2,9 +2,9 @@
 
 use peermon::model::{HostState, HostView};
 
-use super::fake_server::{Action, Behavior, FakeServer};
-use super::{Updater, lab_host};
 use crate::command::check_failure;
+use crate::support::dns_update::{Updater, lab_host};
+use crate::support::fake_name_server::{Action, Behavior, FakeServer};
 
 #[test]
 fn preview_names_every_excluded_host() {

@@ -1,13 +1,12 @@
 //! Host selection options have the same meaning as in other commands.
 
-use std::time::Instant;
-
 use peermon::facts::{Drain, HostFacts};
-use peermon::model::HostView;
+use peermon::model::{HostView, NetworkList};
+use peermon::os::net::addresses::interface_subnets;
 
-use super::fake_server::{Behavior, FakeServer};
-use super::{Updater, check_changed, lab_host};
 use crate::command::check_failure;
+use crate::support::dns_update::{Updater, check_changed, lab_host};
+use crate::support::fake_name_server::{Behavior, FakeServer};
 
 /// Each host is the best under a different policy. The first is the daemon's local host.
 fn hosts() -> Vec<HostView> {
@@ -89,10 +88,18 @@ fn explanation_starts_with_published_host() {
     }
 }
 
+/// The prefix of a /24 that this machine is not in. `dns-update` also accepts the subnets of the real interfaces.
+fn foreign_network() -> &'static str {
+    let local_networks = NetworkList::default().with_interfaces(interface_subnets());
+    let mut prefixes = ["198.51.100", "203.0.113", "100.64.0"].into_iter();
+    prefixes.find(|prefix| !local_networks.accepts(format!("{prefix}.7").parse().unwrap())).unwrap()
+}
+
 #[test]
 fn hosts_outside_known_subnets_are_excluded_by_default() {
     let server = FakeServer::start(Behavior::correct());
-    let foreign_address = "198.51.100.7".parse().unwrap();
+    let network = foreign_network();
+    let foreign_address = format!("{network}.7").parse().unwrap();
     // This host also advertises an address in the lab's network, which it may not own.
     let foreign_host = HostView {
         address: foreign_address,
@@ -104,28 +111,13 @@ fn hosts_outside_known_subnets_are_excluded_by_default() {
     check_changed(&run(""), "peermon.lab.test: added 10.0.0.1 (node1), 10.0.0.2 (node2); removed 192.0.2.99");
     let explanation = run("--explain").stderr;
     assert!(explanation.contains("outside valid_ips and this host's networks (see --only-network"), "{explanation}");
-    check_changed(&run("--only-network 198.51.100,10.0.0.1"), "added 10.0.0.1 (node1), 198.51.100.7 (node7)");
-    updater.sandbox.write_valid_ips("10.0.0\n198.51.100.0/24\n");
-    check_changed(&run(""), "10.0.0.2 (node2), 198.51.100.7 (node7)");
+    let restricted = run(&format!("--only-network {network},10.0.0.1"));
+    check_changed(&restricted, &format!("added 10.0.0.1 (node1), {foreign_address} (node7)"));
+    updater.sandbox.write_valid_ips(&format!("10.0.0\n{network}.0/24\n"));
+    check_changed(&run(""), &format!("10.0.0.2 (node2), {foreign_address} (node7)"));
     updater.set_hosts(vec![foreign_host]);
     updater.sandbox.write_valid_ips("");
     check_failure(&run(""), 4, "no host is eligible (excluded: 1 in other networks)", "valid_ips.txt");
-}
-
-#[test]
-fn honors_timeout_option() {
-    let updater = Updater::with_hosts(hosts());
-    let silent = Behavior { query_actions: vec![super::fake_server::Action::NoResponse], ..Behavior::correct() };
-    // A query is repeated after 0.5 s and 1.5 s, so the number of queries shows when the command gave up.
-    for (timeout, seconds, queries_max) in [("0.2", 0.2, 1), ("1s", 1.0, 2)] {
-        let server = FakeServer::start(silent.clone());
-        let start = Instant::now();
-        let outcome = updater.run(&format!("--zone lab.test --server {} --timeout {timeout}", server.address));
-        let elapsed = start.elapsed().as_secs_f64();
-        check_failure(&outcome, 7, "timed out", "");
-        assert!((seconds..20.0).contains(&elapsed), "{elapsed} s");
-        assert!(server.request_counts().0 <= queries_max, "{timeout}: {:?}", server.request_counts());
-    }
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! A name server that misbehaves on request.
 
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -14,8 +14,12 @@ use domain::rdata::A;
 use domain::rdata::tsig::Time48;
 use domain::tsig::{Algorithm, Key, KeyName, ServerTransaction};
 use domain::utils::base64;
+use socket2::{Domain, Socket, Type};
 
-use super::SECRET;
+use super::dns_update::SECRET;
+
+/// A test runs one client at a time.
+const LISTEN_BACKLOG: i32 = 8;
 
 /// How the server responds to a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,19 +86,34 @@ impl Behavior {
     }
 }
 
-/// The server's threads run until the process exits.
+/// A name server on a loopback port, which stops on drop.
 pub struct FakeServer {
     pub address: SocketAddr,
     queries: Arc<AtomicUsize>,
     updates: Arc<AtomicUsize>,
     applied_updates: Arc<AtomicUsize>,
+    /// Stays bound even if it does not listen, so that no other test's server gets the port.
+    tcp: Socket,
+    is_dropped: Arc<AtomicBool>,
+}
+
+/// Ends the threads. Leftover threads would slow every fork of the test process.
+impl Drop for FakeServer {
+    fn drop(&mut self) {
+        self.is_dropped.store(true, Ordering::SeqCst);
+        let _ = TcpStream::connect(self.address);
+        if let Ok(socket) = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)) {
+            let _ = socket.send_to(&[0], self.address);
+        }
+    }
 }
 
 impl FakeServer {
     pub fn start(behavior: Behavior) -> Self {
         let (udp, tcp) = loop {
             let udp = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-            if let Ok(tcp) = TcpListener::bind(udp.local_addr().unwrap()) {
+            let tcp = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+            if tcp.bind(&udp.local_addr().unwrap().into()).is_ok() {
                 break (udp, tcp);
             }
         };
@@ -103,6 +122,8 @@ impl FakeServer {
             queries: Arc::default(),
             updates: Arc::default(),
             applied_updates: Arc::default(),
+            tcp,
+            is_dropped: Arc::default(),
         };
         let tcp_action = behavior.tcp_action;
         let responder = Arc::new(Mutex::new(Responder {
@@ -112,9 +133,16 @@ impl FakeServer {
             applied_updates: Arc::clone(&server.applied_updates),
         }));
         if let Some(action) = tcp_action {
+            server.tcp.listen(LISTEN_BACKLOG).unwrap();
+            let listener = TcpListener::from(server.tcp.try_clone().unwrap());
             let responder = Arc::clone(&responder);
+            let is_dropped = Arc::clone(&server.is_dropped);
             thread::spawn(move || {
-                while let Ok((mut stream, _)) = tcp.accept() {
+                while let Ok((mut stream, _)) = listener.accept() {
+                    if is_dropped.load(Ordering::SeqCst) {
+                        return;
+                    }
+
                     let mut len = [0; 2];
                     stream.read_exact(&mut len).unwrap();
                     let mut message = vec![0; u16::from_be_bytes(len).into()];
@@ -126,11 +154,16 @@ impl FakeServer {
                 }
             });
         }
+        let is_dropped = Arc::clone(&server.is_dropped);
         thread::spawn(move || {
             let mut buffer = vec![0; 65_535];
             let mut last_request = None;
             let mut responses: Vec<Vec<u8>> = Vec::new();
             while let Ok((len, client_address)) = udp.recv_from(&mut buffer) {
+                if is_dropped.load(Ordering::SeqCst) {
+                    return;
+                }
+
                 // The client repeats a request if this thread is slow. An answered request counts only once.
                 let request = Some((client_address, buffer[..len].to_vec()));
                 if responses.is_empty() || request != last_request {

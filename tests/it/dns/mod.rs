@@ -1,0 +1,8 @@
+//! `peermon dns-update` with a fake daemon and a fake name server. Tests that need a real name server, the resolver or
+//! real time are in `tests/world/dns`.
+
+mod count;
+mod invalid_input;
+mod preview;
+mod responses;
+mod selection;
