@@ -1,9 +1,10 @@
 use std::os::unix::net::UnixStream;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 
 use crossbeam::channel::{self, Receiver};
+use socket2::SockRef;
 
 use super::job_lists::JobListingTasks;
 use super::requests::DaemonInfo;
@@ -37,11 +38,15 @@ pub(super) fn core_channel() -> (WakingSender<CoreCommand>, Receiver<CoreCommand
 
 /// The handler of a system daemon without a core thread. Requests that need the core are refused as "busy".
 fn handler() -> RequestHandler {
+    handler_for_network("lab".to_owned())
+}
+
+fn handler_for_network(network: String) -> RequestHandler {
     let log = Log::start(LogLevel::Error, LogStyle::NoPrefix, &StallTracker::default()).unwrap();
     let shared = Arc::new(SharedState::new(StallTracker::default(), log));
     let info = DaemonInfo {
         name: "node1".parse().unwrap(),
-        network: "lab".to_owned(),
+        network,
         interval: Duration::from_secs(1),
         port: 1,
         started_at: Timestamp::ZERO,
@@ -95,21 +100,50 @@ fn oldest_connection_makes_room() {
     assert_eq!(clients_max(1 << 20), CLIENTS_MAX);
 }
 
-#[test]
-fn unsent_replies_are_limited() {
-    let reply = Arc::new(vec![0; UNSENT_BYTES_MAX / 2]);
-    let times = [1, 2, 3].map(Timestamp::from_micros);
-    let mut connections = Vec::new();
-    for now in times {
-        let (stream, _) = UnixStream::pair().unwrap();
-        connections.push(Connection::with_final_reply(now, Stream::Unix(stream), Arc::clone(&reply)));
+/// Requests the status and reads only the reply's header. Returns a reader that is limited to the rest of the reply.
+fn start_status_reply(socket: &Path) -> io::Result<io::Take<UnixStream>> {
+    let mut client = UnixStream::connect(socket)?;
+    client.set_read_timeout(Some(TEST_TIMEOUT))?;
+    client.write_all(&encode_request(&Request::Status))?;
+
+    let mut header = [0; FRAME_HEADER_LEN];
+    client.read_exact(&mut header)?;
+    Ok(client.take(u32::from_be_bytes(header).into()))
+}
+
+/// Lets three clients request the status before any reads it. Returns whether each then gets its whole reply.
+fn complete_replies_of_slow_clients(socket: &Path) -> io::Result<Vec<bool>> {
+    let mut replies = Vec::new();
+    for _ in 0..3 {
+        replies.push(start_status_reply(socket)?);
     }
 
-    enforce_unsent_bytes_limit(&mut connections);
+    let mut are_complete = Vec::new();
+    for mut reply in replies {
+        io::copy(&mut reply, &mut io::sink())?;
+        are_complete.push(reply.limit() == 0);
+    }
+    Ok(are_complete)
+}
 
-    let mut kept: Vec<_> = connections.iter().map(|connection| connection.deadline.before(REPLY_TIMEOUT)).collect();
-    kept.sort();
-    assert_eq!(kept, times[1..]);
+#[test]
+fn unsent_replies_are_limited() {
+    let dir = tempfile::tempdir().unwrap();
+    let listener = listen(&dir);
+    // The status includes the network's name. Beyond what the kernel buffers, two replies fit the limit but three do not.
+    let buffered_bytes = SockRef::from(&listener).send_buffer_size().unwrap();
+    let handler = handler_for_network("n".repeat(buffered_bytes + UNSENT_BYTES_MAX * 2 / 5));
+
+    let waker = Arc::clone(&handler.reservations.waker);
+    let stop = AtomicBool::new(false);
+    let result = thread::scope(|scope| {
+        scope.spawn(|| serve(&[ClientListener::Unix(&listener)], &stop, handler, CLIENTS_MAX, &AtomicBool::new(false)));
+        let result = complete_replies_of_slow_clients(&dir.path().join("socket"));
+        stop.store(true, Ordering::Release);
+        waker.wake();
+        result
+    });
+    assert_eq!(result.unwrap(), [false, true, true]);
 }
 
 #[test]

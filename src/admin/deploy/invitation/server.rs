@@ -194,6 +194,9 @@ fn source_network_of(address: IpAddr) -> IpAddr {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read;
+
+    use super::super::connection::EXCHANGE_TIMEOUT;
     use super::*;
 
     #[test]
@@ -231,14 +234,27 @@ mod tests {
     fn connections_are_limited() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        thread::scope(|scope| {
-            let mut clients = Vec::new();
-            for _ in 0..=CONNECTIONS_MAX {
-                evict_client_if_full(&mut clients);
-                let stream = TcpStream::connect(address).unwrap();
-                clients.push(ConnectedClient { network: address.ip(), stream, thread: scope.spawn(|| {}) });
-            }
-            assert_eq!(clients.len(), CONNECTIONS_MAX);
+        // The thread ends when the invitation expires.
+        thread::spawn(move || {
+            let console = &Console::new("peermon invite");
+            let expires_at = clock::now().after(EXCHANGE_TIMEOUT * 2);
+            Invitation { code: JoinCode::generate(7), ticket: &Vec::new, max_uses: 1, expires_at, console }
+                .serve(&listener)
         });
+
+        let mut oldest = TcpStream::connect(address).unwrap();
+        let others: Vec<_> = (0..CONNECTIONS_MAX).map(|_| TcpStream::connect(address).unwrap()).collect();
+
+        // Without a limit, the connection would stay open until its exchange times out.
+        oldest.set_read_timeout(Some(EXCHANGE_TIMEOUT / 2)).unwrap();
+        assert_eq!(oldest.read(&mut [0]).expect("the oldest connection is closed"), 0);
+
+        for stream in others {
+            let mut connection = Connection::new(stream);
+            let (pairing, greeting) =
+                Pairing::start(PairingRole::Joiner, &JoinCode::generate(7), entropy::system_rng());
+            connection.send(&greeting).unwrap();
+            assert!(pairing.finish(&connection.receive().unwrap()).is_ok());
+        }
     }
 }
