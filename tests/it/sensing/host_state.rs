@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use nix::sys::signal::Signal;
+use peermon::facts::UserPresence;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -75,19 +76,31 @@ fn wait_for_field(host: &Host, field: &str, value: Value) {
     });
 }
 
+/// A running host with these `[host]` settings, at whose console ada is logged in.
+fn host_with_session(settings: &str) -> Host {
+    let mut host = Host::new();
+    host.write("proc/run/systemd/sessions/2", "UID=1000\nUSER=ada\nACTIVE=1\nSTATE=active\nCLASS=user\nSEAT=seat0\n");
+    host.write(".config/peermon/peermon.toml", format!("[host]\n{settings}\n"));
+    host.start("node1");
+    host
+}
+
 #[test]
 fn logged_in_users_are_published_as_configured() {
-    for (settings, expected) in
-        [("", "1,"), ("share_users = true", "1,ada"), ("share_users = true\nshare_presence = false", ",")]
-    {
-        let mut host = Host::new();
-        host.write("proc/run/systemd/sessions/2", "UID=1000\nUSER=ada\nACTIVE=1\nSTATE=active\nCLASS=user\n");
-        host.write(".config/peermon/peermon.toml", format!("[host]\n{settings}\n"));
-        host.start("node1");
-        host.wait_until("query --all --output csv --fields users,user_names", |stdout| {
-            stdout.lines().last() == Some(expected)
-        });
+    let query = "query --all --output csv --fields users,user_names";
+    for (settings, expected) in [("", "1,"), ("share_users = true", "1,ada")] {
+        host_with_session(settings).wait_until(query, |stdout| stdout.lines().last() == Some(expected));
     }
+
+    // The fields are also empty before the session has been read. The host's refusal of work shows that it has been.
+    let host = host_with_session("share_users = true\nshare_presence = false\nconsole = \"exclude\"");
+    let row = eventually(|| {
+        let row = host.client().hosts().unwrap().hosts.remove(0);
+        ensure(row.not_offered, "the console user is not noticed")?;
+        Ok(row)
+    });
+    assert!(UserPresence::names(&row).is_empty(), "{row:?}");
+    assert_eq!(host.stdout(query).lines().last(), Some(","));
 }
 
 #[test]
