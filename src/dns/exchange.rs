@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use domain::base::{Message, Rtype};
+use domain::base::{Message, Name, Rtype};
 
 use super::error::DnsError;
 use super::key::TsigKey;
@@ -69,7 +69,7 @@ impl DnsClient {
     pub fn read_addresses(&mut self, owner: &OwnerName) -> Result<AddressRecordSets, DnsError> {
         let mut record_sets = AddressRecordSets::default();
         for rtype in ADDRESS_TYPES {
-            let response = self.query_records(owner, rtype)?;
+            let response = self.query_records(&owner.to_wire(), rtype)?;
             match message::read_address_records(&response, owner, self.server(), &mut record_sets) {
                 Err(DnsError::Alias { target, .. }) if self.is_wildcard_alias(owner)? => {
                     record_sets.alias = Some(target)
@@ -82,25 +82,31 @@ impl DnsClient {
 
     /// Fails if the server keeps `owner` in another zone than its supposed one.
     pub fn check_zone(&mut self, owner: &OwnerName) -> Result<(), DnsError> {
-        let response = self.query_records(owner, Rtype::SOA)?;
+        let response = self.query_records(&owner.to_wire(), Rtype::SOA)?;
         message::check_zone(&response, owner, self.server())
+    }
+
+    /// Whether `owner` is one of its zone's name servers.
+    pub fn is_name_server(&mut self, owner: &OwnerName) -> Result<bool, DnsError> {
+        let response = self.query_records(&owner.zone().to_wire(), Rtype::NS)?;
+        message::lists_name_server(&response, owner, self.server())
     }
 
     /// Whether the CNAME returned for `owner` comes from a wildcard. In that case a nonexistent name below it returns a
     /// CNAME too (RFC 4592, 3.3.1), which it would not below an existing name.
     fn is_wildcard_alias(&mut self, owner: &OwnerName) -> Result<bool, DnsError> {
         let Some(child) = owner.nonexistent_subdomain() else { return Ok(false) };
-        let response = self.query_records(&child, Rtype::A)?;
+        let response = self.query_records(&child.to_wire(), Rtype::A)?;
         let result = message::read_address_records(&response, &child, self.server(), &mut AddressRecordSets::default());
         Ok(matches!(result, Err(DnsError::Alias { .. })))
     }
 
-    fn query_records(&mut self, owner: &OwnerName, rtype: Rtype) -> Result<Message<Vec<u8>>, DnsError> {
+    fn query_records(&mut self, name: &Name<Vec<u8>>, rtype: Rtype) -> Result<Message<Vec<u8>>, DnsError> {
         let send_query = |client: &mut Self| {
             let id = client.next_message_id();
             let now = unix_seconds();
-            let request = message::build_query(id, (owner, rtype), client.edns, client.key.as_ref(), now)?;
-            tracing::debug!("asking {} for {owner} {rtype}", client.server());
+            let request = message::build_query(id, (name, rtype), client.edns, client.key.as_ref(), now)?;
+            tracing::debug!("asking {} for {name} {rtype}", client.server());
             client.send(&request)
         };
 

@@ -8,7 +8,7 @@ use domain::base::message_builder::{AdditionalBuilder, PushError, StaticCompress
 use domain::base::rdata::UnknownRecordData;
 use domain::base::{Message, MessageBuilder, Name, ParsedName, Record, Rtype, ToName, Ttl};
 use domain::rdata::tsig::Time48;
-use domain::rdata::{A, Aaaa, Cname, Dname};
+use domain::rdata::{A, Aaaa, Cname, Dname, Ns};
 use domain::tsig::{ClientTransaction, ValidationError};
 
 use super::error::DnsError;
@@ -104,17 +104,17 @@ pub(super) enum DnsReply {
 
 type MessageBuffer = StaticCompressor<Vec<u8>>;
 
-/// Builds a query for the `rtype` records of `owner`. With EDNS, it allows responses above 512 bytes.
+/// Builds a query for the `rtype` records of `name`. With EDNS, it allows responses above 512 bytes.
 pub(super) fn build_query(
     id: u16,
-    (owner, rtype): (&OwnerName, Rtype),
+    (name, rtype): (&Name<Vec<u8>>, Rtype),
     edns: EdnsMode,
     key: Option<&TsigKey>,
     now: u64,
 ) -> Result<DnsRequest, DnsError> {
     let build = || {
         let mut question = new_message_builder(id, Opcode::QUERY).question();
-        question.push((owner.to_wire(), rtype))?;
+        question.push((name, rtype))?;
         let mut additional = question.additional();
         match edns {
             EdnsMode::Enabled => additional.opt(|opt| {
@@ -125,7 +125,7 @@ pub(super) fn build_query(
         }
         DnsRequest::sign(additional, key, now)
     };
-    build().map_err(|_| DnsError::TooLarge(owner.to_string()))
+    build().map_err(|_| DnsError::TooLarge(name.to_string()))
 }
 
 /// Builds the update request for `change`.
@@ -286,7 +286,7 @@ pub(super) fn read_address_records(
     }
 
     let name = owner.to_wire();
-    let malformed_error = || DnsError::Other { server, code: "malformed records".to_owned() };
+    let malformed_error = || malformed_records_error(server);
     let records: Result<Vec<_>, _> = response.answer().map_err(|_| malformed_error())?.collect();
     let records = records.map_err(|_| malformed_error())?;
 
@@ -386,6 +386,27 @@ fn enclosing_zone(response: &Message<Vec<u8>>, owner: &OwnerName) -> Option<Zone
     soa.owner().to_string().parse().ok()
 }
 
+/// Whether the response to a query for the zone's NS records lists `owner`.
+pub(super) fn lists_name_server(
+    response: &Message<Vec<u8>>,
+    owner: &OwnerName,
+    server: SocketAddr,
+) -> Result<bool, DnsError> {
+    let code = response.header().rcode();
+    if code != Rcode::NOERROR {
+        return Err(error_for_rcode(code, owner.zone(), server));
+    }
+
+    let name = owner.to_wire();
+    let records = response.answer().and_then(|answer| answer.limit_to::<Ns<_>>().collect::<Result<Vec<_>, _>>());
+    let records = records.map_err(|_| malformed_records_error(server))?;
+    Ok(records.iter().any(|record| record.data().nsdname().name_eq(&name)))
+}
+
+fn malformed_records_error(server: SocketAddr) -> DnsError {
+    DnsError::Other { server, code: "malformed records".to_owned() }
+}
+
 /// Whether the update was applied. `false` means that a prerequisite failed and nothing was changed.
 pub(super) fn is_update_applied(
     response: &Message<Vec<u8>>,
@@ -439,7 +460,7 @@ mod tests {
 
     /// An A query, its signed response, and the offset of the signature in the response.
     fn query_and_response() -> (DnsRequest, Vec<u8>, usize) {
-        let request = build_query(7, (&owner(), Rtype::A), EdnsMode::Enabled, Some(&key()), NOW).unwrap();
+        let request = build_query(7, (&owner().to_wire(), Rtype::A), EdnsMode::Enabled, Some(&key()), NOW).unwrap();
         let mut sent = Message::from_octets(request.bytes.clone()).unwrap();
         let key: Key = key().as_ref().clone();
         let tsig_transaction = ServerTransaction::request(&key, &mut sent, Time48::from_u64(NOW)).unwrap().unwrap();
@@ -524,9 +545,9 @@ mod tests {
     #[test]
     fn rejects_response_with_wrong_id_or_time() {
         let (request, bytes, _) = query_and_response();
-        let other = build_query(8, (&owner(), Rtype::A), EdnsMode::Enabled, Some(&key()), NOW).unwrap();
+        let other = build_query(8, (&owner().to_wire(), Rtype::A), EdnsMode::Enabled, Some(&key()), NOW).unwrap();
         assert!(matches!(other.classify_response(&bytes, server(), NOW), DnsReply::Invalid(_)));
-        let same_id = build_query(7, (&owner(), Rtype::A), EdnsMode::Enabled, Some(&key()), NOW + 1).unwrap();
+        let same_id = build_query(7, (&owner().to_wire(), Rtype::A), EdnsMode::Enabled, Some(&key()), NOW + 1).unwrap();
         assert!(matches!(same_id.classify_response(&bytes, server(), NOW), DnsReply::Invalid(_)));
         for now in [NOW - 301, NOW + 301] {
             assert!(matches!(request.classify_response(&bytes, server(), now), DnsReply::Invalid(_)));
@@ -547,7 +568,7 @@ mod tests {
     #[test]
     fn unsigned_response_must_match_the_request() {
         let key = key();
-        let query = |id, rtype, key| build_query(id, (&owner(), rtype), EdnsMode::Enabled, key, NOW).unwrap();
+        let query = |id, rtype, key| build_query(id, (&owner().to_wire(), rtype), EdnsMode::Enabled, key, NOW).unwrap();
         let sent = Message::from_octets(query(7, Rtype::A, None).bytes).unwrap();
         let response = MessageBuilder::new_vec().start_answer(&sent, Rcode::NOERROR).unwrap().finish();
         let is_accepted = |request: DnsRequest, bytes: &[u8]| {
@@ -565,13 +586,14 @@ mod tests {
         #[test]
         fn arbitrary_response_does_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200), split_at in 0usize..60) {
             let (signed, response, _) = query_and_response();
-            let unsigned = build_query(7, (&owner(), Rtype::A), EdnsMode::Enabled, None, NOW).unwrap();
+            let unsigned = build_query(7, (&owner().to_wire(), Rtype::A), EdnsMode::Enabled, None, NOW).unwrap();
             let spliced: Vec<u8> = response[..split_at].iter().copied().chain(bytes.iter().copied()).collect();
             for request in [&signed, &unsigned] {
                 for bytes in [&bytes, &spliced] {
                     if let DnsReply::Response(response) = request.classify_response(bytes, server(), NOW) {
                         let _ = read_address_records(&response, &owner(), server(), &mut AddressRecordSets::default());
                         let _ = check_zone(&response, &owner(), server());
+                        let _ = lists_name_server(&response, &owner(), server());
                         let _ = is_update_applied(&response, owner().zone(), server());
                     }
                 }

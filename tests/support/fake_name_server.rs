@@ -10,8 +10,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use domain::base::iana::{Opcode, Rcode, TsigRcode};
 use domain::base::message_builder::AdditionalBuilder;
 use domain::base::{Message, MessageBuilder, Name, Rtype, Ttl};
-use domain::rdata::A;
 use domain::rdata::tsig::Time48;
+use domain::rdata::{A, Ns};
 use domain::tsig::{Algorithm, Key, KeyName, ServerTransaction};
 use domain::utils::base64;
 use socket2::{Domain, Socket, Type};
@@ -311,6 +311,12 @@ fn build_response(message: &Message<Vec<u8>>, action: Action) -> AdditionalBuild
     if request_question.qtype() == Rtype::A && code == Rcode::NOERROR {
         // An address that belongs to no known host.
         response.push((request_question.qname(), Ttl::from_secs(30), A::new([192, 0, 2, 99].into()))).unwrap();
+    }
+    if request_question.qtype() == Rtype::NS && code == Rcode::NOERROR {
+        for name in ["ns.other.test", "Ns.lab.test"] {
+            let name_server = Ns::new(Name::vec_from_str(name).unwrap());
+            response.push((request_question.qname(), Ttl::from_secs(30), name_server)).unwrap();
+        }
     }
     response.additional()
 }

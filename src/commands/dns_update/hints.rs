@@ -41,6 +41,10 @@ pub(super) fn update_failure(error: &DnsError, change: &AddressChange) -> Failur
         }
     }
 
+    if matches!(error, DnsError::NotAuthoritative { .. }) {
+        failure.hint += "; Knot also needs a key in --key-file that its acl allows to update the name";
+    }
+
     let ipv4_count = change.new_addresses.iter().filter(|address| address.is_ipv4()).count();
     let ipv6_count = change.new_addresses.len() - ipv4_count;
     if matches!(error, DnsError::ServerFailed { .. }) && ipv4_count.max(ipv6_count) > BIND_RECORDS_PER_TYPE_MAX {
@@ -87,13 +91,15 @@ pub(super) fn dns_failure(error: &DnsError) -> Failure {
         }
         DnsError::Refused { .. } => (
             Exit::Refused,
-            "pass --key-file with a key that may update the name (update-policy or allow-update in named.conf), \
-             and check that the zone is not frozen",
+            "updates usually need --key-file; check that the zone grants this name to that key (update-policy or \
+             allow-update in named.conf), and is not frozen",
         ),
         DnsError::NotAuthoritative { .. } => (Exit::Refused, "check --zone, and that --server is its primary"),
-        DnsError::Delegated { name, child_zone, .. } if name == child_zone => {
-            (Exit::Refused, "remove the name's NS records and any zone of that name, or use a different --name")
-        }
+        DnsError::Delegated { name, child_zone, .. } if name == child_zone => (
+            Exit::Refused,
+            "if you made a zone for peermon, pass it as --zone and omit --name; otherwise use a different --name, \
+             or remove the name's NS records and any zone of that name",
+        ),
         DnsError::Delegated { name, child_zone, .. } => {
             let hint = format!("use --zone {child_zone} --name {name}, with that zone's primary as --server");
             return Failure::new(Exit::Refused, error, hint);
@@ -114,7 +120,11 @@ pub(super) fn dns_failure(error: &DnsError) -> Failure {
         DnsError::NotZone { .. } | DnsError::NoSuchName { .. } => {
             (Exit::Usage, "check that --zone matches a zone on the server and contains the name")
         }
-        DnsError::Alias { .. } => (Exit::Usage, "remove the CNAME record, or use a different --name"),
+        DnsError::Alias { .. } => (
+            Exit::Usage,
+            "if you made a zone for peermon, pass it as --zone; otherwise use a different --name, or remove the CNAME \
+             record",
+        ),
         DnsError::BelowDname { .. } => (Exit::Usage, "use a --name outside the DNAME's subtree"),
         DnsError::TooLarge(_) => (Exit::Failed, "delete the existing records with nsupdate, then try again"),
         DnsError::Other { .. } => (Exit::Failed, "check the server's log"),

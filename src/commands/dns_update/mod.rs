@@ -8,6 +8,7 @@ pub mod args;
 mod hints;
 mod key;
 mod preview;
+mod reserved_names;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -222,6 +223,9 @@ fn update_dns_records(
             return Ok(Exit::Success);
         }
 
+        if attempts == 0 {
+            reserved_names::check(&options.owner, &current_records.addresses, table, dns_client, console)?;
+        }
         if attempts == UPDATE_ATTEMPTS_MAX {
             let message =
                 format!("the update of {} conflicted with another change {UPDATE_ATTEMPTS_MAX} times", options.owner);

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use super::args::DnsUpdateArgs;
 use super::hints::{OTHER_NETWORKS_HINT, lookup_failure};
-use super::{DnsUpdateOptions, key};
+use super::{DnsUpdateOptions, key, reserved_names};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
@@ -66,6 +66,8 @@ pub(super) fn run(
         }
         return Ok(Exit::Success);
     }
+
+    reserved_names::check(&options.owner, &current.addresses, &table, &mut dns_client, console)?;
     let change =
         AddressChange { owner: options.owner, old_addresses: current.addresses, new_addresses, ttl: options.ttl };
     console.print(&nsupdate_script(&change, dns_client.server()))?;

@@ -4,5 +4,6 @@
 mod count;
 mod invalid_input;
 mod preview;
+mod reserved_names;
 mod responses;
 mod selection;

@@ -38,6 +38,12 @@ fn each_rcode_has_message_hint_and_exit_code() {
 }
 
 #[test]
+fn rejected_update_points_to_the_keys_grant() {
+    check_fails(on_updates(Action::Code(Rcode::REFUSED)), 6, "(REFUSED)", "grants this name to that key");
+    check_fails(on_updates(Action::Code(Rcode::NOTAUTH)), 6, "(NOTAUTH)", "Knot also needs a key in --key-file");
+}
+
+#[test]
 fn distinguishes_bad_key_and_bad_secret() {
     let secret = |secret| Behavior { secret, ..Behavior::correct() };
     check_fails(secret(None), 6, "does not know the key 'k' (BADKEY)", "the same key");
@@ -49,8 +55,8 @@ fn retries_without_edns_when_unsupported() {
     for code in [Rcode::FORMERR, Rcode::NOTIMP] {
         let (outcome, server) = run_with_key(on_queries(Action::NoEdns(code)), "-n 1");
         check_changed(&outcome, "added 10.0.0.1 (node1); removed 192.0.2.99");
-        // The rejected query, then one query per address family and one for the zone.
-        assert_eq!(server.request_counts(), (4, 1), "{code}");
+        // The rejected query, then one query per address family, one for the zone and one for its name servers.
+        assert_eq!(server.request_counts(), (5, 1), "{code}");
     }
 }
 
@@ -96,7 +102,7 @@ fn conflicting_update_is_retried_once() {
         let behavior = Behavior { update_actions: vec![Action::Code(code), Action::Correct], ..Behavior::correct() };
         let (outcome, server) = run_with_key(behavior, "-n 1");
         check_changed(&outcome, "added 10.0.0.1 (node1)");
-        assert_eq!(server.request_counts(), (5, 2));
+        assert_eq!(server.request_counts(), (6, 2));
         let (outcome, server) = run_with_key(on_updates(Action::Code(code)), "-n 1");
         check_failure(
             &outcome,

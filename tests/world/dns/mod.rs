@@ -10,6 +10,7 @@ mod invalid_input;
 mod knot;
 mod packaged;
 mod powerdns;
+mod reserved_names;
 mod responses;
 pub mod server;
 
