@@ -1,17 +1,24 @@
-//! Advises a private copy of a key file that another service may read. Changing the file's owner or mode would stop
-//! that service at its next start.
+//! Advises on a refused key file that another service may read, usually by suggesting a private copy. Changing the
+//! file's owner or mode would stop that service at its next start.
 
+use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{self, Path};
+
+use nix::unistd::{AccessFlags, access};
 
 use super::Environment;
 use super::paths::SYSTEM_CONFIG_DIR;
 use crate::os::fs::key_access::{KeyKind, TrustedOwners};
+use crate::os::process::privileges;
 use crate::os::shell;
 
 /// The advice for a TSIG key outside peermon's configuration directories, which may be the name server's own file.
+/// An ordinary user's file needs none. Root's does, because BIND's keys belong to root.
 pub(crate) fn dns_key_advice(path: &Path, trusted: TrustedOwners, environment: &Environment) -> Option<String> {
     let path = path::absolute(path).ok()?;
-    if environment.is_in_own_folder(&path) || path.starts_with(environment.system_config_folder()) {
+    let is_users_file = privileges::current_uid() != 0 && privileges::is_owned_by_current_user(&path);
+    if is_users_file || is_in_config_directory(&path, environment) {
         return None;
     }
 
@@ -19,12 +26,23 @@ pub(crate) fn dns_key_advice(path: &Path, trusted: TrustedOwners, environment: &
     Some(advise_copy(&path, timer.unwrap_or(trusted), "dns", environment))
 }
 
-/// The advice for a private daemon that is given the system daemon's key.
+/// The advice for a private daemon that is given the system daemon's key, and for an unreadable file outside peermon's
+/// configuration directories, which may hold a TSIG key instead.
 pub(crate) fn cluster_key_advice(path: &Path, trusted: TrustedOwners) -> Option<String> {
-    if trusted.kind != KeyKind::Private || path.parent() != Some(Path::new(SYSTEM_CONFIG_DIR)) {
+    let environment = Environment::of_process();
+    if trusted.kind == KeyKind::Private && path.parent() == Some(Path::new(SYSTEM_CONFIG_DIR)) {
+        return Some(advise_copy(path, trusted, "gossip", &environment));
+    }
+    if is_in_config_directory(path, &environment) || access(path, AccessFlags::R_OK).is_ok() {
         return None;
     }
-    Some(advise_copy(path, trusted, "gossip", &Environment::of_process()))
+
+    let repair = trusted.repair_command(path, fs::symlink_metadata(path).ok()?.uid());
+    Some(format!("if this is peermon's cluster key, and not a name server's, run: {repair}"))
+}
+
+fn is_in_config_directory(path: &Path, environment: &Environment) -> bool {
+    environment.is_in_own_folder(path) || path.starts_with(environment.system_config_folder())
 }
 
 /// `section` is the key's section in the settings, and names the copy.

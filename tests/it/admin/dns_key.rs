@@ -4,6 +4,8 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use nix::unistd::geteuid;
+
 use crate::command::{Outcome, Sandbox, check_failure};
 
 const KEY: &str = "hmac-sha256:k:c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0MTI=\n";
@@ -25,10 +27,14 @@ fn mode(path: &Path) -> u32 {
     fs::metadata(path).unwrap().permissions().mode() & 0o777
 }
 
+/// Root's file may be the name server's. `tests/world/key_advice` covers an ordinary user who is given that file.
 #[test]
-fn name_servers_key_is_copied() {
+fn own_key_is_copied_only_by_root() {
     let sandbox = Sandbox::new();
     let original = write_shared_key(&sandbox, "bind/peermon.key");
+    if !geteuid().is_root() {
+        return check_failure(&update(&sandbox, "--key-file bind/peermon.key"), 2, "other users", "chmod 600 ");
+    }
 
     // The second copy must not replace the first.
     for copy in ["dns.key", "dns2.key"] {

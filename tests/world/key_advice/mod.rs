@@ -62,3 +62,13 @@ fn name_server_keeps_its_key() {
 fn system_daemon_keeps_its_key() {
     check_scenario("key_of_system_daemon");
 }
+
+#[test]
+fn users_own_key_is_restricted() {
+    check_scenario("own_key_of_user");
+}
+
+#[test]
+fn unreadable_key_may_be_name_servers() {
+    check_scenario("name_server_key_given_to_daemon");
+}

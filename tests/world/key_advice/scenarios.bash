@@ -131,6 +131,35 @@ key_of_name_server() {
     everything_works
 }
 
+own_key_of_user() {
+    install -o ada -m 644 /tmp/dns.key /tmp/own.key
+    eventually as_ada 'peermon query'
+    if as_ada 'peermon dns-update --key-file /tmp/own.key'; then return 1; fi
+    as_ada "$(sed -n 's/^hint: \(chmod 600 \)/\1/p' "$OUTPUT")"
+    as_ada 'peermon dns-update --key-file /tmp/own.key'
+}
+
+name_server_key_given_to_daemon() {
+    local command caution="^hint: if this is peermon's cluster key, and not a name server's"
+    install -g bind -m 640 /tmp/dns.key /tmp/bind.key
+    install -d -o ada /tmp/ada
+    for command in 'HOME=/tmp/ada peermon daemon --user' 'sudo peermon daemon'; do
+        if as_ada "$command -c -p 1300 -l 1982 --key-file /tmp/bind.key"; then return 1; fi
+        if grep -q chown "$OUTPUT"; then grep -q "$caution" "$OUTPUT"; fi
+    done
+
+    # The command is right for a cluster key.
+    install -m 600 $KEY /tmp/cluster.key
+    command='HOME=/tmp/ada peermon daemon --user --check --key-file /tmp/cluster.key'
+    if as_ada "$command"; then return 1; fi
+    as_ada "$(sed -n "s/$caution, run: //p" "$OUTPUT")"
+    as_ada "$command"
+
+    install -m 644 $KEY /tmp/readable.key
+    if as_ada 'sudo env HOME=/tmp/root peermon daemon --user --check --key-file /tmp/readable.key'; then return 1; fi
+    grep -qx 'hint: sudo chmod 600 /tmp/readable.key' "$OUTPUT"
+}
+
 key_of_system_daemon() {
     install -d -o ada /tmp/ada
     make_copy "HOME=/tmp/ada peermon daemon --user --check --key-file $KEY"
