@@ -22,8 +22,11 @@ struct Home {
 }
 
 impl Home {
+    /// `install` asks ssh about the alias. A wrapper makes ssh read this home's configuration instead of the account's.
     fn new() -> Self {
-        Self { sandbox: Sandbox::new() }
+        let sandbox = Sandbox::new();
+        sandbox.write_script("home-ssh", r#"exec ssh -F "$HOME/.ssh/config" "$@""#);
+        Self { sandbox }
     }
 
     /// Creates a home with this `~/.ssh/config`.
@@ -53,9 +56,14 @@ impl Home {
         self.ssh_path("config")
     }
 
+    fn try_ssh_config(&self, arguments: &str) -> Outcome {
+        let mut command = self.sandbox.peermon(&format!("ssh-config {arguments}"));
+        command.env("PEERMON_SSH", self.sandbox.home.path().join("home-ssh")).output().unwrap().into()
+    }
+
     #[track_caller]
     fn run_ssh_config(&self, arguments: &str) {
-        let outcome = self.sandbox.run(&format!("ssh-config {arguments}"));
+        let outcome = self.try_ssh_config(arguments);
         let silent_success = Outcome { stdout: String::new(), stderr: String::new(), code: Some(0) };
         assert_eq!(outcome, silent_success, "{arguments}");
     }
@@ -102,6 +110,39 @@ fn resolved_destination(output: &str) -> (String, String) {
         setting.unwrap_or_default().to_owned()
     };
     (value("hostname"), value("hostkeyalias"))
+}
+
+#[test]
+fn new_alias_warns_of_replaced_host_name() {
+    let home = Home::with_config(b"Host lab\n  HostName h003\nHost Big\n  HostName %h.example.edu\n");
+    let Some(home) = home.install_or_skip("--name Big") else { return };
+
+    let warning = home.try_ssh_config("install").expect_success().stderr;
+    for text in ["warning: ", "instead of h003", "'peermon ssh-config remove --name lab'", "with --name"] {
+        assert!(warning.contains(text), "{warning}");
+    }
+    home.run_ssh_config("install");
+    home.run_ssh_config("remove --name lab");
+}
+
+#[test]
+fn new_alias_must_not_hide_a_member() {
+    let collector = HostView { collector: true, ..host("gate") };
+    let daemon = FakeDaemon::with_hosts(vec![host("h003.lab.test"), collector]);
+    let options = |name: &str| format!("install --name {name} --socket {}", daemon.socket().display());
+    let home = Home::new();
+
+    for name in ["h003", "H003", "h003.lab.test"] {
+        check_failure(&home.try_ssh_config(&options(name)), 2, "jobs of h003.lab.test", "--name");
+        assert_eq!(home.files(), BTreeSet::new());
+    }
+    assert!(home.try_ssh_config(&options("gate")).expect_success().stderr.contains("instead of gate"));
+    home.run_ssh_config(&options("h003.other.test"));
+
+    // An alias that was installed without a daemon can be changed and removed.
+    home.run_ssh_config("install --name h003");
+    home.run_ssh_config(&options("h003 --sticky"));
+    home.run_ssh_config("remove --name h003");
 }
 
 #[test]

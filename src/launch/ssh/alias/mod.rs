@@ -8,6 +8,7 @@ mod caller;
 mod command_line;
 mod directory;
 mod host_settings;
+mod name_conflicts;
 pub mod options;
 pub mod pick;
 
@@ -31,12 +32,28 @@ use directory::SshDirectory;
 pub(crate) use directory::ssh_safe_path;
 
 pub(crate) fn install(args: &AliasOptions, console: &Console) -> Result<Exit, Failure> {
-    check_options(&args.choose, &args.client, console)?;
+    let query = check_options(&args.choose, &args.client, console)?;
     let directory = SshDirectory::for_current_user()?;
+    let name = &args.name;
+    let is_installed = nfs::exists(&directory.drop_in_path(name));
+    let hidden_host = if is_installed { None } else { name_conflicts::find_hidden_host(name, &query)? };
+
+    write_alias(&directory, args)?;
+    if let Some(host) = hidden_host {
+        console.warn(format_args!(
+            "'ssh {name}' now goes to the best host instead of {host}; to undo that, run 'peermon ssh-config remove \
+             --name {name}' and choose another alias with --name"
+        ));
+    }
+    Ok(Exit::Success)
+}
+
+/// Writes the drop-in, and includes it in the ssh configuration.
+fn write_alias(directory: &SshDirectory, args: &AliasOptions) -> Result<(), Failure> {
     directory.create()?;
 
     let drop_in = directory.drop_in_path(&args.name);
-    let text = drop_in_text(&directory, args)?;
+    let text = drop_in_text(directory, args)?;
     if fs::read(&drop_in).ok().as_deref() != Some(text.as_bytes()) {
         replace_private_file(&drop_in, text.as_bytes()).map_err(|error| failure_from_write_error(&drop_in, &error))?;
     }
@@ -51,7 +68,7 @@ pub(crate) fn install(args: &AliasOptions, console: &Console) -> Result<Exit, Fa
     let old_config = read_or_empty(&config)?;
     let line = directory.include_line()?;
     if lines(&old_config).any(|existing| existing == line.as_bytes()) {
-        return Ok(Exit::Success);
+        return Ok(());
     }
 
     if !old_config.is_empty() {
@@ -61,8 +78,7 @@ pub(crate) fn install(args: &AliasOptions, console: &Console) -> Result<Exit, Fa
 
     // The `Include` comes first, because after a `Host` line it would apply only to that block.
     let new = [line.as_bytes(), b"\n", &old_config].concat();
-    replace_private_file(&config, &new).map_err(|error| failure_from_write_error(&config, &error))?;
-    Ok(Exit::Success)
+    replace_private_file(&config, &new).map_err(|error| failure_from_write_error(&config, &error))
 }
 
 /// Rejects options that would make every later ssh fail.
