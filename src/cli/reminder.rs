@@ -14,6 +14,9 @@ use crate::os::process::privileges;
 
 const SECONDS_PER_DAY: u64 = 24 * 60 * 60;
 
+/// Exists once the user no longer needs [`launcher_logins_reminder`].
+const LOGINS_REMINDER_FILE: &str = "told-logins";
+
 /// Warns once a day that the network has no key. Stays silent if the time of the warning cannot be saved.
 pub(crate) fn missing_cluster_key_warning(client: &mut Client, environment: &Environment) -> Option<String> {
     let last_warning_file = environment.state_folder.as_ref()?.join("peermon/told-open");
@@ -58,7 +61,12 @@ pub(crate) fn old_version_hosts_warning(hosts: &[HostView], environment: &Enviro
 pub(crate) fn launcher_logins_reminder(environment: &Environment) -> Option<&'static str> {
     let reminder = "launchers such as mpirun need logins without a prompt; \
                     run 'peermon ssh-config prepare' to check yours (shown once)";
-    claim_single_showing(environment, "told-logins").then_some(reminder)
+    claim_single_showing(environment, LOGINS_REMINDER_FILE).then_some(reminder)
+}
+
+/// Suppresses [`launcher_logins_reminder`] for a user who has checked their logins.
+pub(crate) fn dismiss_launcher_logins_reminder(environment: &Environment) {
+    claim_single_showing(environment, LOGINS_REMINDER_FILE);
 }
 
 /// Creates the file that records a reminder. Returns false if it exists, or cannot be created.

@@ -7,7 +7,7 @@ use crate::cli::console::Console;
 use crate::cli::host_query::HostQuery;
 use crate::cli::render::hostfile::HostfileFormat;
 use crate::client::HostTable;
-use crate::facts::lacks_sshd;
+use crate::facts::{TMP_DIR_NAME, free_bytes_in_dir, lacks_sshd};
 use crate::launch::ssh::candidates::exclude_untrusted_host_names;
 use crate::launch::ssh::refusals;
 use crate::model::{HostView, NodeId};
@@ -15,6 +15,9 @@ use crate::scheduler::placement::{
     HostSlots, RankedHost, Ranking, SlotAssignment, SlotRequest, SlotsPerHost, assign_equal_slots, assign_slots,
     busy_cpus, fit_slots,
 };
+
+/// Below this free space, `/tmp` counts as full. A full ext4 file system still reports a little.
+const TMP_FREE_BYTES_MIN: u64 = 10 << 20;
 
 /// The size and shape of a job.
 pub(super) struct Job {
@@ -116,6 +119,21 @@ pub(super) fn warn_if_logins_fail(hosts: &[&HostView], query: &HostQuery, table:
             list_names(&refusing)
         ));
     }
+}
+
+/// Open MPI keeps its session files in `/tmp`, and its errors do not name a full one as the cause.
+pub(super) fn warn_if_tmp_is_full(hosts: &[&HostView], console: &Console) {
+    let full: Vec<&HostView> = hosts.iter().copied().filter(|host| has_full_tmp(host)).collect();
+    if !full.is_empty() {
+        console.warn(format_args!(
+            "/tmp is full on {}, so the job may fail to start; omit such hosts with --exclude",
+            list_names(&full)
+        ));
+    }
+}
+
+fn has_full_tmp(host: &HostView) -> bool {
+    free_bytes_in_dir(host, TMP_DIR_NAME).is_some_and(|free| free < TMP_FREE_BYTES_MIN)
 }
 
 /// Names the hosts on which the requested slots exceed the idle CPUs. Pending work may never start, so it does not count.

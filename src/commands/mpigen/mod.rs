@@ -169,6 +169,7 @@ fn choose_hosts<'a>(
 
     let rows: Vec<&HostView> = slots_by_host.iter().map(|host_slots| host_slots.host).collect();
     choice::warn_if_logins_fail(&rows, query, host_table, console);
+    choice::warn_if_tmp_is_full(&rows, console);
 
     if args.verbose {
         let fields = table::columns_to_show(&[], host_naming(args), &host_table.hosts);

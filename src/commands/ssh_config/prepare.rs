@@ -11,10 +11,10 @@ use super::reboot;
 use crate::admin::deploy::parallel;
 use crate::cli::args::ChooseArgs;
 use crate::cli::console::Console;
-use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::render::fold::fold_with_domains;
+use crate::cli::{demo, reminder};
 use crate::client::HostTable;
 use crate::commands::mpigen::names::share_host_keys;
 use crate::jobs::detached;
@@ -120,6 +120,9 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
     }
 
     let report = report_login_results(&results, console);
+    if report.is_ok() {
+        reminder::dismiss_launcher_logins_reminder(&query.settings.environment);
+    }
     if report.is_ok() || results.iter().any(|(_, result)| matches!(result, LoginCheckResult::Succeeded)) {
         let needs_logins = local.id_if_ssh_is_optional().is_none() || table.hosts.len() > 1;
         reboot::offer_crontab_line(needs_logins, !yes, console)?;

@@ -26,12 +26,14 @@ pub(super) fn offer_crontab_line(needs_logins: bool, may_ask: bool, console: &Co
         Ok(Some(line)) => line,
         Ok(None) => return Ok(()),
         Err(reason) => {
-            console.info(format_args!("after a reboot, run 'peermon jobs' here to resume waiting jobs: {reason}"));
+            console.info(format_args!(
+                "after a reboot, run 'peermon jobs' here to resume any waiting jobs of 'peermon run --detach': {reason}"
+            ));
             return Ok(());
         }
     };
 
-    console.print_stderr(&format!("This crontab line resumes your waiting jobs after this host reboots:\n  {line}\n"));
+    console.print_stderr(&format!("Only 'peermon run --detach' needs this crontab line, which resumes waiting jobs after this host reboots:\n  {line}\n"));
     if !may_ask || !confirm("Add it to your crontab?", console) {
         return Ok(());
     }

@@ -5,6 +5,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::Path;
 
+use peermon::facts::{DiskSpace, HostFacts, TMP_DIR_NAME};
 use peermon::model::HostView;
 use peermon::wire::client::{HostTable, Placement};
 
@@ -112,6 +113,26 @@ fn lone_collector_is_told_to_join() {
         "{hint}"
     );
     assert!(advice.len() < 165 && command.contains("-f seeds --detach"), "{hint}");
+}
+
+#[test]
+fn full_tmp_of_chosen_host_is_reported() {
+    // node1 does not report its space.
+    let mut hosts = lab();
+    for (host, free_mib) in hosts[1..].iter_mut().zip([10, 9]) {
+        let mut facts = HostFacts::default();
+        DiskSpace { swap_used: None, free: vec![(TMP_DIR_NAME, Some(free_mib << 20))] }.add_to_facts(&mut facts);
+        host.further = facts.metadata_facts;
+    }
+    let daemon = FakeDaemon::with_hosts(hosts);
+
+    let outcome = run_against(&daemon, "mpigen -n 3 -").expect_success();
+    assert_eq!(outcome.stdout, with_addresses("node1\nnode2\nnode3\n"));
+    assert!(
+        outcome.stderr.contains("/tmp is full on node3, so") && outcome.stderr.contains("--exclude"),
+        "{outcome:?}"
+    );
+    assert!(!run_against(&daemon, "mpigen -n 2 -").expect_success().stderr.contains("/tmp"));
 }
 
 #[test]

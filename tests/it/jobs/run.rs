@@ -45,6 +45,20 @@ fn job_starts_in_requested_directory() {
 }
 
 #[test]
+fn renamed_binding_parameter_is_respected() {
+    let cluster = Cluster::start(&[0]);
+    let script = "env | grep ^PRTE_";
+    assert_eq!(cluster.run("run --env PRTE_MCA_bindto=core", script).stdout, "PRTE_MCA_bindto=core\n");
+    let unrelated = cluster.run("run", &format!(": SO_BINDTODEVICE bindToPort; {script}"));
+    assert_eq!(unrelated.stdout, "PRTE_MCA_hwloc_default_binding_policy=none\n");
+
+    for line in ["bindto = core\n", "bindto=core\n"] {
+        cluster.hosts[0].write(".prte/mca-params.conf", line);
+        assert_eq!(cluster.run("run", &format!("{script} || echo unset")).stdout, "unset\n", "{line}");
+    }
+}
+
+#[test]
 fn export_mode_selects_the_variables_of_a_job() {
     let cluster = Cluster::start(&[0, 0]);
     let script = r#"echo "$SET|$PASSED|${PRIVATE-unset}|$HOME""#;

@@ -56,6 +56,12 @@ check_binding() {
     PMIX_RANK=0 OMPI_MCA_orte_hnp_uri=enclosing exits 1 '' "${job[@]}" printenv OMPI_MCA_orte_hnp_uri
 }
 
+# A job binds as mpirun alone does. Early releases of Open MPI 5 do not know this name.
+check_renamed_binding() {
+    local show=(mpirun -np 1 grep Cpus_allowed_list /proc/self/status)
+    same "$(peermon run --env PRTE_MCA_bindto=core -- "${show[@]}")" "$(PRTE_MCA_bindto=core "${show[@]}")"
+}
+
 check_yielding() {
     local show=(peermon run -- sh -c 'ompi_info --parsable --all | grep when_idle:value: | cut -d: -f7')
     same "$("${show[@]}")" true
@@ -81,6 +87,7 @@ check_open_mpi() {
         check_binding OMPI_MCA_hwloc_base_binding_policy ~/.openmpi/mca-params.conf "$2/openmpi-mca-params.conf"
     else
         check_binding PRTE_MCA_hwloc_default_binding_policy ~/.prte/mca-params.conf "$2/prte-mca-params.conf"
+        check_renamed_binding
     fi
     check_yielding
     exits 0 'mpirun -np 1' peermon run --cpus 1 -- mpirun true

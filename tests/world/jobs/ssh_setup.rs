@@ -48,6 +48,21 @@ cmp before ~/.ssh/known_hosts
 }
 
 #[test]
+fn only_successful_check_replaces_reminder() {
+    run(r#"
+start_lab 1 1
+stop_sshd 4
+exits 5 'Connection refused' peermon ssh-config prepare
+script -qec 'peermon mpigen -n 1 hosts' /dev/null | grep 'ssh-config prepare'
+
+rm ~/.local/state/peermon/told-logins
+start_sshd 4
+peermon ssh-config prepare
+omits 'ssh-config prepare' script -qec 'peermon mpigen -n 1 hosts' /dev/null
+"#);
+}
+
+#[test]
 fn agents_of_other_servers_are_forwarded() {
     if !skip::unless_installed(&["/usr/sbin/dropbear"]) {
         run(include_str!("other_ssh_servers.bash"));

@@ -137,6 +137,7 @@ crontab_line_resumes_retries() {
     start_ada_network 1
     prepare n
     grep -q @reboot screen
+    grep -q "Only 'peermon run --detach' needs" screen
     prepare y --yes
     echo y | pm ssh-config prepare
     test ! -e "$ADA/crontab"
