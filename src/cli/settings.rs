@@ -240,10 +240,15 @@ pub(crate) fn private_daemon_hint(owner_uid: u32) -> String {
 }
 
 fn other_users_network_advice(owner: &str) -> String {
+    const ALTERNATIVES: &str =
+        "start your own with 'peermon net up HOSTS', or ask an administrator to install peermon for all users";
+    // An account without a name cannot share its network.
+    if privileges::uid_of_user(owner).is_none() {
+        return format!("the private network of {owner}; {ALTERNATIVES}");
+    }
     format!(
         "the private network of user {owner}, which you can use with 'peermon net join {owner}' if {owner} shares it \
-         with you; otherwise start your own with 'peermon net up HOSTS', or ask an administrator to install peermon for \
-         all users"
+         with you; otherwise {ALTERNATIVES}"
     )
 }
 

@@ -11,6 +11,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::config::values::WaitTime;
 use crate::jobs::lookup::watch::POLL_INTERVAL;
+use crate::model::parse::duration::format_limit;
 use crate::os::clock;
 use crate::scheduler::placement::Filter;
 
@@ -43,7 +44,7 @@ fn wait_for_match(query: &HostQuery, limit: Option<WaitTime>) -> Result<Exit, Fa
             && clock::now().since(started) >= limit
         {
             result?;
-            let message = format!("timed out after {limit:?}: this host does not match");
+            let message = format!("timed out after {}: this host does not match", format_limit(limit));
             return Err(Failure::new(Exit::NoEligibleHost, message, ""));
         }
     }

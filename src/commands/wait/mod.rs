@@ -19,6 +19,7 @@ use crate::jobs::records::{EndRecord, JobProgress, JobRecord, StoredJob};
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::model::Timestamp;
 use crate::model::job::{JobId, JobState};
+use crate::model::parse::duration::format_limit;
 use crate::os::clock;
 use crate::os::fs::nfs;
 use crate::os::process::background::JOB_ID_VAR;
@@ -124,7 +125,7 @@ fn wait_for_attempt(
         if let Some(WaitTime(timeout)) = timeout
             && clock::now().since(started) >= timeout
         {
-            session.console.info(format_args!("timed out after {timeout:?}; job {} {state}", record.id));
+            session.console.info(format_args!("timed out after {}; job {} {state}", format_limit(timeout), record.id));
             return Ok(None);
         }
         thread::sleep(POLL_INTERVAL);

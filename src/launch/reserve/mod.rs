@@ -33,6 +33,7 @@ use crate::client::{Client, ClientError, HostTable};
 use crate::config::values::WaitTime;
 use crate::facts::GpuRequest;
 use crate::model::job::{JobId, JobRequest, Resources, WaitReason};
+use crate::model::parse::duration::format_limit;
 use crate::model::reservation::{RequestId, SubscriptionTopic};
 use crate::model::{Claim, HostView, NodeId, Timestamp};
 use crate::os::{clock, entropy};
@@ -512,7 +513,8 @@ impl ReservationRequester {
                 && now.since(self.started) < PROGRESS_INTERVAL;
         let Some(delay) = self.waiter.end_round(now) else {
             let WaitLimit::For(limit) = self.submitted_wait_limit else { return Err(failure) };
-            return Err(Failure { message: format!("timed out after {limit:?}: {}", failure.message), ..failure });
+            let message = format!("timed out after {}: {}", format_limit(limit), failure.message);
+            return Err(Failure { message, ..failure });
         };
 
         self.has_waited = true;

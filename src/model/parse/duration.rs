@@ -26,6 +26,11 @@ pub fn parse(text: &str) -> Result<Duration, ValueError> {
     duration.ok_or_else(|| ValueError::expected(text, "a duration (such as 30s, 10m or 1h30m)"))
 }
 
+/// Formats a time limit so that [`parse`] accepts it: `0s`, `500ms`, `90s`.
+pub(crate) fn format_limit(limit: Duration) -> String {
+    if limit.is_zero() { "0s".to_owned() } else { format!("{limit:?}") }
+}
+
 /// Parses a time as Slurm does: `M`, `M:S`, `H:M:S`, `D-H`, `D-H:M` or `D-H:M:S`.
 #[must_use]
 pub fn parse_slurm(text: &str) -> Option<Duration> {

@@ -18,6 +18,7 @@ use super::delays::{Delays, Obstacle};
 use super::slots::{self, LaunchCandidate};
 use crate::model::Timestamp;
 use crate::model::job::JobId;
+use crate::model::parse::duration::format_limit;
 
 /// A job is delayed when its launch has crashed this often.
 const LAUNCH_CRASHES_MAX: u8 = 3;
@@ -352,9 +353,9 @@ impl fmt::Display for Decision {
 impl fmt::Display for FailReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::TimedOut { limit, cause: None } => write!(f, "timed out after {limit:?} in the queue"),
+            Self::TimedOut { limit, cause: None } => write!(f, "timed out after {} in the queue", format_limit(*limit)),
             Self::TimedOut { limit, cause: Some(cause) } => {
-                write!(f, "timed out after {limit:?} in the queue: {cause}")
+                write!(f, "timed out after {} in the queue: {cause}", format_limit(*limit))
             }
             Self::Rejected { cause, .. } | Self::Damaged(cause) => f.write_str(cause),
         }

@@ -158,6 +158,13 @@ fn wait_times_out_without_repeating_refused_logins() {
 }
 
 #[test]
+fn zero_timeout_is_reported_in_seconds() {
+    let (sandbox, records) = home();
+    records.add("aaaaaaaa", "").start("node3");
+    check_failure(&run(&sandbox, "wait aaaaaaaa --timeout 0"), 124, "timed out after 0s; ", "");
+}
+
+#[test]
 fn cancel_and_logs_commands_report_ssh_login_failure() {
     let (sandbox, records) = home();
     let record = records.add("aaaaaaaa", "").start("node3");
