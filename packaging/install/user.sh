@@ -75,6 +75,11 @@ clear_detached() {
 stop_user_daemon() {
     [ ! -f "$unit" ] || ! user_systemd_runs || systemctl --user stop peermon.service 2>/dev/null || true
     for_detached find_daemon || return 0
+    end_daemon_process
+}
+
+# Ends $process and waits for it.
+end_daemon_process() {
     kill "$process" 2>/dev/null || return 0
 
     # Its ports are released only when it has exited completely.
@@ -83,6 +88,28 @@ stop_user_daemon() {
         sleep 0.1
     done
     fail 1 "the running daemon (process $process) did not exit after SIGTERM" "kill -9 $process, then run ./install.sh again"
+}
+
+# real_path PATH: resolves symbolic links, even if the last directories are missing.
+real_path() {
+    readlink -f "$1" || printf '%s/%s\n' "$(real_path "${1%/*}")" "${1##*/}"
+}
+
+# Whether $process runs the installed program, which may have been deleted.
+runs_installed_program() {
+    executable=$(readlink "/proc/$process/exe" 2>/dev/null) || return
+    [ "${executable% (deleted)}" = "$(real_path "$peermon")" ]
+}
+
+# Stops the daemon whose files were uninstalled from another host that shares this home. Fails if there is none.
+stop_orphaned_daemon() {
+    [ ! -e "$peermon" ] || return
+    process=$(systemctl --user show --property MainPID --value peermon.service 2>/dev/null) || true
+    if runs_installed_program; then
+        systemctl --user stop peermon.service
+    else
+        for_detached find_daemon && runs_installed_program && end_daemon_process
+    fi
 }
 
 start_user_daemon() {
@@ -124,6 +151,15 @@ is_home_shared() {
 uses_only_net() {
     [ -f "$manifest" ] && [ -z "$ways$joins" ] && [ -z "$(setting client.port '')" ] &&
         for_detached runs_net_daemon && ! "$built" query --health --port 1981 >/dev/null 2>&1
+}
+
+# The printed command also removes this host's record, or systemd would start the daemon again beside a system one.
+confirm_shared_home() {
+    is_home_shared || return 0
+    say "Other hosts share this home directory, so uninstalling removes the program from all of them."
+    say "To stop only this host's daemon, run this instead:"
+    say "    $(quoted "$peermon") daemon --user --stop && rm -f $(quoted "$hosts/$(uname -n)")"
+    confirm "Uninstall for all hosts?"
 }
 
 confirm_unfinished_jobs() {
@@ -184,8 +220,15 @@ install_user() {
 
 uninstall_user() {
     set_user_folders
-    [ -f "$manifest" ] || fail 1 "peermon is not installed for you (no $manifest)" "use the same HOME and XDG_DATA_HOME as when you installed it"
     built=$peermon
+    if [ ! -f "$manifest" ]; then
+        stop_orphaned_daemon ||
+            fail 1 "peermon is not installed for you (no $manifest)" "use the same HOME and XDG_DATA_HOME as when you installed it"
+        say "stopped this host's daemon; its files were already removed"
+        return
+    fi
+
+    confirm_shared_home
     confirm_unfinished_jobs
     stop_user_daemon
     ! user_systemd_runs || systemctl --user disable --quiet peermon.service 2>/dev/null || true

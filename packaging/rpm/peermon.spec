@@ -36,6 +36,19 @@ make_user peermon-dns "peermon dns-update"
 make_user peermon-facts "peermon facts"
 
 %post
+# Prints install.sh's advice if a private daemon has the service's ports. Any other owner of a port is left to the service.
+advise_on_private_daemon() {
+    gossip_port=$(/usr/bin/peermon settings get --or-default gossip.port 2>/dev/null) || return 0
+    client_port=$(/usr/bin/peermon settings get --or-default client.port 2>/dev/null) || return 0
+    advice=$(/usr/bin/peermon setup ports "$gossip_port" "$client_port" 2>&1) || :
+    case $advice in
+    *'a private daemon'*)
+        printf '%%s\n' "$advice" | sed '1s/^peermon setup: //; s/^hint: then repeat this command; //' >&2
+        echo "then run: sudo systemctl restart peermon" >&2
+        ;;
+    esac
+}
+
 # Let the daemon read a key that root created before the group existed.
 key=/etc/peermon/gossip.key
 if [ -f $key ] && [ "$(stat -c %%U:%%a $key)" = root:600 ]; then
@@ -46,6 +59,7 @@ systemctl daemon-reload >/dev/null 2>&1 || :
 if [ $1 -eq 1 ]; then
     # Generate a key only on first installation, so that an upgrade does not split an open network.
     [ -e $key ] || /usr/bin/peermon keygen $key || :
+    advise_on_private_daemon
     # 80-peermon.preset enables the service unless a local preset overrides it.
     systemctl preset peermon.service >/dev/null 2>&1 || :
     if systemctl --quiet is-enabled peermon.service >/dev/null 2>&1; then

@@ -99,6 +99,32 @@ fn usr_bin_symlinks_persist_until_uninstall() {
 }
 
 #[test]
+fn read_only_usr_bin_gets_no_links() {
+    let Some(machine) = fresh_machine() else { return };
+    let make_read_only = "mount --bind -o ro /usr/bin /usr/bin";
+    machine.stdout_of(make_read_only);
+    let before = machine.snapshot("/etc /usr/local");
+    let failure = install(&machine, "--links");
+    assert_eq!(failure.code, Some(1), "{failure:?}");
+    check_contains(&failure.stderr, &["cannot write to /usr/bin", "hint: omit --links"]);
+    assert_eq!(machine.snapshot("/etc /usr/local"), before);
+    install(&machine, "").expect_success();
+
+    // A failed run of an earlier release has listed the links in the manifest.
+    machine.stdout_of("printf '/usr/bin/%s\\n' peermon smarterSSH autoMPIgen >>/usr/local/share/peermon/installed");
+    install(&machine, "").expect_success();
+
+    // Existing links need no write access.
+    machine.stdout_of("umount --lazy /usr/bin");
+    install(&machine, "--links").expect_success();
+    machine.stdout_of(make_read_only);
+    for arguments in ["--links", ""] {
+        install(&machine, arguments).expect_success();
+        machine.stdout_of("grep -x /usr/bin/peermon /usr/local/share/peermon/installed");
+    }
+}
+
+#[test]
 fn install_without_network_succeeds_with_warning() {
     for (setup_command, warning) in [
         ("ip link set lan0 down", "no address to advertise yet"),

@@ -451,6 +451,22 @@ fn rpm_adopts_existing_key_and_user() {
 }
 
 #[test]
+fn rpm_advises_on_private_daemon() {
+    let Some((_dir, rpm)) = build(Path::new(PROJECT_DIR), "rpm") else { return };
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
+    fs::copy(rpm, machine.path("/mnt/peermon.rpm")).unwrap();
+    machine.install("--user");
+    let run_rpm = |options| {
+        machine.stdout_of(&format!("rpm --dbpath /mnt/db --force-debian --nodeps {options} /mnt/peermon.rpm 2>&1"))
+    };
+
+    let advice = ["a private daemon of root", "./install.sh --uninstall --user", "then run: sudo systemctl restart"];
+    check_contains(&run_rpm("--install"), &advice);
+    let upgrade = run_rpm("--upgrade --replacepkgs");
+    assert!(!upgrade.contains("private daemon"), "{upgrade}");
+}
+
+#[test]
 fn source_archive_is_complete_and_reproducible() {
     let Some((dir, tar)) = build(Path::new(PROJECT_DIR), "tar") else { return };
     let version = env!("CARGO_PKG_VERSION");

@@ -1,14 +1,18 @@
 //! The errors for too few eligible hosts.
 
 use std::fmt;
+use std::path::Path;
 
 use super::HostQuery;
 use crate::cli::daemon_commands::{self, LOOPBACK_ADVICE};
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_table::{is_lone_collector, is_loopback_only_host};
-use crate::client::HostTable;
+use crate::client::{Client, DaemonLocation, DaemonSelector, HostTable, Port};
+use crate::config::Environment;
+use crate::config::paths::{SYSTEM_RUNTIME_DIR, socket_path};
 use crate::config::values::Count;
 use crate::model::HostView;
+use crate::os::shell;
 use crate::scheduler::placement::{ExclusionReason, Ranking, SelectionCriteria};
 
 const EXPLAIN_HINT: &str = "add --explain to see why each host is excluded";
@@ -137,9 +141,12 @@ pub(crate) fn no_eligible_host_error(message: impl fmt::Display, table: &HostTab
 /// The hint if the only known host is this one, and it is a collector, which accepts no work.
 fn lone_collector_hint(table: &HostTable) -> String {
     let peer_advice = if table.isolated && !is_loopback_only_host(table) {
-        "run 'peermon doctor' to see why no peer answers"
+        "run 'peermon doctor' to see why no peer answers".to_owned()
+    } else if is_from_system_daemon(table) {
+        let invite = shell::peermon_as_root("invite");
+        format!("run '{invite}' on a host of your lab and '{}' here", shell::peermon_as_root("join HOST"))
     } else {
-        "run 'peermon invite' on a host of your lab and 'peermon join HOST' here"
+        "run 'peermon invite' on a host of your lab and 'peermon join HOST' here".to_owned()
     };
     let hint =
         format!("this collector has no peers yet; {peer_advice}, or restart this daemon without -c or host.collector");
@@ -151,6 +158,13 @@ fn lone_collector_hint(table: &HostTable) -> String {
         Some(command) => format!("{hint}; to add a worker on this machine: {command}"),
         None => hint,
     }
+}
+
+/// Whether the system's daemon sent `table`. A private daemon may run beside it, so their ids are compared.
+fn is_from_system_daemon(table: &HostTable) -> bool {
+    let socket = DaemonLocation::Socket(socket_path(Path::new(SYSTEM_RUNTIME_DIR), Port::CLIENT));
+    let client = Client::connect(&DaemonSelector::At(socket), &Environment::of_process());
+    client.and_then(|mut client| client.hosts()).is_ok_and(|system_table| system_table.own == table.own)
 }
 
 /// Whether the daemon may not have found its peers yet: it knows at most one host, and has run for less than two report

@@ -49,7 +49,10 @@ pub(super) fn find(settings: &DaemonSettings, environment: &Environment) -> Opti
     }
 
     let alternative = if daemon.is_private { second_daemon_hint } else { OWN_NETWORK_HINT.to_owned() };
+    // A user who starts a private daemon does not mean to change the system's.
+    let is_unrelated = settings.scope == DaemonScope::User && !daemon.is_private;
     let hint = match (settings.is_monitor_only, daemon.is_collector) {
+        _ if is_unrelated => format!("inspect it with 'peermon status'; {alternative}"),
         (true, false) => format!("to make it a collector, {}", daemon.collector_commands(true)),
         (false, true) => format!("it is a collector; to make it accept work, {}", daemon.collector_commands(false)),
         (true, true) => format!("it is a collector already; {alternative}"),
@@ -73,7 +76,7 @@ fn other_user_failure(error: &ClientError, client_port: Port) -> Option<Failure>
     };
 
     let owner = processes::user_name(uid);
-    let message = format!("user {owner} is using client port {client_port}, probably for a private daemon");
+    let message = format!("{owner} is using client port {client_port}, probably for a private daemon");
     Some(Failure::new(Exit::Usage, message, OWN_NETWORK_HINT))
 }
 
@@ -118,7 +121,8 @@ impl RunningDaemon {
     /// The instruction to set `host.collector` and restart this daemon.
     fn collector_commands(&self, is_collector: bool) -> String {
         if self.is_private {
-            return self.private_commands(&format!("peermon settings set --user host.collector {is_collector}"));
+            let commands = self.private_commands(&format!("peermon settings set --user host.collector {is_collector}"));
+            return format!("set host.collector, which applies to every host that shares this home; {commands}");
         }
 
         let sudo = shell::sudo_prefix();

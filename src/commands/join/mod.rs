@@ -50,6 +50,10 @@ fn has_only_private_daemon() -> bool {
         && LocalDaemonConfig::for_scope(DaemonScope::User).is_ok_and(|config| config.connect_daemon().is_some())
 }
 
+fn running_system_daemon_config() -> Option<LocalDaemonConfig> {
+    LocalDaemonConfig::for_scope(DaemonScope::System).ok().filter(|config| config.connect_daemon().is_some())
+}
+
 /// Joins the network and reloads the daemon.
 pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
     // Root configures the system daemon, unless it gives `--user` or runs only a private daemon. Any other user
@@ -60,10 +64,9 @@ pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
         DaemonScope::System
     };
     let daemon_config = LocalDaemonConfig::for_scope(scope)?;
-    if scope == DaemonScope::User
-        && !args.user
-        && LocalDaemonConfig::for_scope(DaemonScope::System).is_ok_and(|config| config.connect_daemon().is_some())
-    {
+    // Without `--user`, the caller may have meant the system's daemon and forgotten sudo.
+    let system_config = if scope == DaemonScope::User && !args.user { running_system_daemon_config() } else { None };
+    if system_config.is_some() {
         console.warn(format_args!(
             "this configures a private daemon; for the system's, use {}",
             shell::sudo_peermon("join")
@@ -92,7 +95,16 @@ pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
             })?;
             daemon_config.wait_for_peers(&mut client, console);
         }
-        None => console.info(format_args!("no daemon is running; start it with: {}", daemon_commands::start(scope))),
+        None => {
+            let name = if scope == DaemonScope::User { "private daemon" } else { "daemon" };
+            console.info(format_args!("no {name} is running; start it with: {}", daemon_commands::start(scope)));
+            if system_config.is_some_and(|config| config.has_no_seeds_or_peers()) {
+                let join = shell::sudo_peermon(&format!("join {}", shell::quote(&args.host.address.to_string())));
+                console.info(format_args!(
+                    "the system's daemon has not joined; if you meant that one, get a new invitation and run: {join}"
+                ));
+            }
+        }
     }
     Ok(Exit::Success)
 }

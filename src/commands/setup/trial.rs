@@ -23,12 +23,17 @@ pub(super) fn find_conflict(port: Port, client_port: Port) -> Option<Failure> {
     }
 
     let executable = fs::read_link(format!("/proc/{pid}/exe")).ok()?;
-    let program = match executable.to_str().and_then(|path| path.strip_suffix(" (deleted)")) {
-        Some(path) => shell::quote(path),
-        None => shell::quote_path(&executable),
-    };
+    let executable = executable.to_string_lossy();
+    let path = executable.trim_end_matches(" (deleted)");
+    // Only a definite answer counts, because root may be unable to look into a home directory on NFS.
+    let is_program_gone = matches!(fs::exists(path), Ok(false));
+
+    let program = shell::quote(path);
+    let wait = if is_program_gone { String::new() } else { format!("\n    {program} wait --all") };
     let remove = if program.contains("/.local/bin/") {
         "./install.sh --uninstall --user && hash -r".to_owned()
+    } else if is_program_gone {
+        format!("kill {pid}")
     } else {
         format!("{program} daemon --user --stop -l {client_port}")
     };
@@ -36,7 +41,7 @@ pub(super) fn find_conflict(port: Port, client_port: Port) -> Option<Failure> {
     let owner = processes::user_name(socket.uid);
     let message = format!(
         "a private daemon of {owner} (process {pid}) has port {port}; to replace it with one queue for all users, \
-         run as {owner}:\n    {program} wait --all\n    {remove}"
+         run as {owner}:{wait}\n    {remove}"
     );
     let hint =
         "then repeat this command; job records, logs and the private key are kept, and other hosts join by invitation";

@@ -258,7 +258,7 @@ fn join_overwrites_existing_key_only_with_replace_flag() {
     fs::write(joiner.config_path("gossip.key"), [old_key.as_bytes(), b" # B\xfcro\n"].concat()).unwrap();
     let replaced = joiner.sandbox.run(&format!("join --user --replace {code_at_host}"));
     assert_eq!(replaced.code, Some(0), "{replaced:?}");
-    assert!(replaced.stderr.contains("no daemon is running; start it with: "), "{replaced:?}");
+    assert!(replaced.stderr.contains("no private daemon is running; start it with: "), "{replaced:?}");
     assert_eq!(joiner.key(), inviter.key());
     assert!(fs::read_to_string(joiner.config_path("gossip.key.replaced")).unwrap().starts_with(&old_key));
     assert_eq!(invitation.wait_for_exit().code, Some(0));

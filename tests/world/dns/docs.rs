@@ -74,6 +74,39 @@ fn documented_dns_setup_commands_work() {
     assert!(documented.contains(&normalized), "{normalized} in {documented}");
 }
 
+#[test]
+fn documented_small_zone_works() {
+    let updater = Updater::with_hosts(lab_hosts());
+    let key = key_block("peermon-key", "hmac-sha256", SECRET);
+    updater.write_private_file("dns.key", &key);
+
+    let records = code_blocks("text").into_iter().find(|block| block.contains("CNAME")).unwrap();
+    let apex = "$TTL 30\n@ SOA ns.cs.example.edu. root 1 60 60 60 1\n@ NS ns.cs.example.edu.\n";
+    let main_zone = updater.write_private_file("main.db", &format!("{apex}ns A 127.0.0.1\n{records}"));
+    let small_zone = updater.write_private_file("small.db", apex);
+    let zones = format!(
+        "zone cs.example.edu {{ type primary; file {main_zone:?}; }};
+         zone best.cs.example.edu {{ type primary; file {small_zone:?};
+             update-policy {{ grant peermon-key name peermon.best.cs.example.edu. A AAAA; }}; }};"
+    );
+    let Some(server) = Server::bind(&(key + &zones), &[]) else { return skip::because("named is not installed") };
+    for zone in ["cs.example.edu", "best.cs.example.edu"] {
+        eventually(|| ensure(!server.dig(&format!("{zone} SOA")).is_empty(), server.log()));
+    }
+    let run = |arguments: &str| updater.run(&format!("{arguments} --server {}", server.address()));
+
+    for (arguments, code) in [("--zone cs.example.edu", 2), ("--zone cs.example.edu --name best", 6)] {
+        let outcome = run(arguments);
+        check_failure(&outcome, code, "", "");
+        assert!(outcome.stderr.contains("hint: if you made a zone for peermon, pass it as --zone"), "{outcome:?}");
+    }
+
+    let command = code_blocks("bash").into_iter().find(|block| block.contains("--zone best.")).unwrap();
+    check_changed(&run(command.trim_start_matches("peermon dns-update")), "added 10.0.0.1");
+    assert_eq!(server.record_set("peermon.best.cs.example.edu A"), addresses(&[1, 2, 3, 4, 5]));
+    assert_eq!(server.dig("peermon.cs.example.edu CNAME"), ["peermon.best.cs.example.edu."]);
+}
+
 /// cron mails whatever the line prints.
 fn check_crontab_mails_only_failures(updater: &Updater, path: &str) {
     let man_page = include_str!("../../../packaging/man/src/peermon-dns-update.txt");

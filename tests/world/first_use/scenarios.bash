@@ -103,7 +103,7 @@ second_daemon() {
     stderr_has 'a collector already'
 
     user=bob exits 2 peermon daemon -p 1288 -c
-    stderr_has "user $user is using client port 1981"
+    stderr_has ": $user is using client port 1981"
     # The owner of the gossip port alone is unknown.
     user=bob exits 2 peermon daemon -l 1982
     stderr_has 'cannot listen on UDP port 1288: Address already in use'

@@ -3,6 +3,7 @@
 use std::fs;
 
 use crate::machine::Machine;
+use crate::skip;
 
 /// Runs a function of `scenarios.bash` on a new machine without systemd.
 #[track_caller]
@@ -18,6 +19,20 @@ fn check_scenario(name: &str) {
 fn check_reading_order(line: &str) {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/world/install_paths/reading_order.bash");
     check_scenario(&format!("{}\n{line}", fs::read_to_string(script).unwrap()));
+}
+
+/// Like [`check_reading_order`], for a function that needs BIND.
+#[track_caller]
+fn check_name_server(line: &str) {
+    if !skip::unless_installed(&["/usr/sbin/named", "/usr/bin/dig", "/usr/bin/nsupdate"]) {
+        check_reading_order(line);
+    }
+}
+
+/// Runs a function of `after_trial.bash`, which extends `reading_order.bash`.
+#[track_caller]
+fn check_after_trial(name: &str) {
+    check_reading_order(&format!("{}\n{name}", include_str!("after_trial.bash")));
 }
 
 #[test]
@@ -63,6 +78,11 @@ fn legacy_start_lines_join() {
 #[test]
 fn hints_manage_lone_daemon() {
     check_scenario("hints_manage_lone_daemon");
+}
+
+#[test]
+fn nameless_owner_is_shown_by_id() {
+    check_scenario("nameless_owner_is_shown_by_id");
 }
 
 #[test]
@@ -131,8 +151,59 @@ fn separate_homes_need_one_build() {
 }
 
 #[test]
-fn name_server_joins() {
-    check_reading_order("name_server_joins");
+fn bare_name_server_joins() {
+    check_name_server("name_server_joins");
+}
+
+#[test]
+fn name_server_joins_after_trial() {
+    check_name_server("name_server_joins './install.sh --user'");
+}
+
+#[test]
+fn installed_name_server_joins() {
+    check_name_server("name_server_joins 'sudo ./install.sh'");
+}
+
+#[test]
+fn packaged_name_server_joins() {
+    if !skip::unless_installed(&["/usr/bin/dpkg"]) {
+        check_name_server("packaged_name_server_joins");
+    }
+}
+
+#[test]
+fn join_without_sudo_names_system_daemon() {
+    check_name_server("join_without_sudo_names_system_daemon");
+}
+
+#[test]
+fn second_host_leaves_shared_home() {
+    check_after_trial("second_host_leaves_shared_home");
+}
+
+#[test]
+fn other_program_keeps_running() {
+    check_after_trial("other_program_keeps_running");
+}
+
+#[test]
+fn name_server_leaves_shared_home() {
+    check_after_trial("name_server_leaves_shared_home");
+}
+
+#[test]
+fn deb_replaces_trial() {
+    if !skip::unless_installed(&["/usr/bin/dpkg"]) {
+        check_after_trial("deb_replaces_trial");
+    }
+}
+
+#[test]
+fn package_ignores_other_owner_of_port() {
+    if !skip::unless_installed(&["/usr/bin/dpkg"]) {
+        check_after_trial("package_ignores_other_owner_of_port");
+    }
 }
 
 #[test]

@@ -180,6 +180,7 @@ install_on_two_hosts() {
 }
 
 start_invitation() {
+    rm -f "$LAB_DIR/invite.log"
     on_terminal "$1" &>"$LAB_DIR/invite.log" </dev/null &
     eventually invitation_code
 }
@@ -259,19 +260,111 @@ separate_homes_need_one_build() {
     host=node2 eventually exits 0 'peermon query --min 2'
 }
 
-# The README's lines for a name server. The daemon stays in the foreground.
-name_server_joins() {
-    local lines
-    install_as_in_readme
-    lines=$(commands_of README.md 'In a lab')
-    run_on node2 mount -t tmpfs -o uid=4242,mode=755 tmpfs /home/ada
-    run_on node2 install -D /mnt/peermon /usr/local/bin/peermon
+# Writes /mnt/peermon.deb, and lets packages start their services, which a container's policy forbids.
+build_deb() {
+    # Compressing an unoptimised program takes long.
+    cp "$(DPKG_DEB_COMPRESSOR_LEVEL=0 PEERMON_BINARY=/mnt/peermon CARGO_TARGET_DIR=/mnt/built packaging/build deb)" /mnt/peermon.deb
+    rm -f /usr/sbin/{policy-rc.d,runlevel}
+    printf '%s\n' '#!/bin/sh' 'echo N 2' | install /dev/stdin /usr/sbin/runlevel
+}
 
-    host=node2 on_terminal "$(grep '^peermon daemon' <<<"$lines")" &>"$LAB_DIR/collector.log" < <(exec sleep 180 2>&-) &
-    host=node2 eventually has_hosts 1
-    start_invitation 'peermon invite'
-    host=node2 type_line "$(grep '^peermon join' <<<"$lines"): asks for the code"
-    host=node2 eventually exits 0 "$(grep '^peermon dns-update' <<<"$lines") --dry-run | grep 10.9.0.1"
+# node1 and node2 work. node3 has its own home, and runs BIND, which accepts updates from loopback.
+start_lab_with_name_server() {
+    install_as_in_readme
+    host=node2 type_line './install.sh --user --join node1:1288'
+    run_on node3 mount -t tmpfs -o uid=4242,mode=755 tmpfs /home/ada
+
+    mkdir /mnt/named
+    printf '%s\n' '@ 30 SOA node3 root 1 60 60 60 1' '@ 30 NS node3' 'node3 30 A 10.9.0.3' >/mnt/named/zone
+    cat >/mnt/named/named.conf <<'END'
+options { directory "/mnt/named"; pid-file none; session-keyfile none; recursion no; dnssec-validation no; notify no; };
+controls { };
+zone "cs.example.edu" { type primary; file "zone"; allow-update { 127.0.0.1; }; };
+END
+    run_on node3 named -g -n 1 -c /mnt/named/named.conf &>"$LAB_DIR/named.log" &
+    eventually grep -q 'running$' "$LAB_DIR/named.log"
+
+    start_invitation 'peermon invite --uses 2'
+    host=node3
+}
+
+readme_line() { commands_of README.md 'In a lab' | grep -e "$1" | sed 's/ *#.*//'; }
+published() { run_on node3 dig +short @127.0.0.1 peermon.cs.example.edu | sort | xargs; }
+
+# publishes_workers LINE
+publishes_workers() { exits 0 "$1" && [ "$(published)" = '10.9.0.1 10.9.0.2' ]; }
+
+# The README's line lists the workers and not the name server, in a shell and with cron's PATH.
+check_name() {
+    local line log
+    line=$(readme_line dns-update)
+    log=$(grep -o '2>&1 | logger[^`]*' README.md)
+    eventually has_hosts 3
+    eventually publishes_workers "$line"
+
+    printf '%s\n' 'server 127.0.0.1' 'update delete peermon.cs.example.edu' send | run_on node3 nsupdate
+    same "$(published)" ''
+    publishes_workers "env -i HOME=/home/ada PATH=/usr/bin:/bin sh -c '$line $log'"
+}
+
+# name_server_joins [INSTALLER]: follows the README on a host that is bare, or on which INSTALLER has run.
+name_server_joins() {
+    local line
+    start_lab_with_name_server
+    [ $# = 0 ] || type_line "$1"
+    line=$(readme_line install.sh)
+    line=${line/HOST/$(awk '$1 == "peermon" && $2 == "join" { print $3 }' "$LAB_DIR/invite.log" | tr -d '\r')}
+
+    if [[ $* == *--user ]]; then
+        exits 2 "$line"
+        exits 0 "$(indented)"
+    fi
+    type_line "$line # asks for the code"
+    check_name
+
+    # The service starts with the same role at boot.
+    exits 0 'sudo service peermon restart'
+    check_name
+}
+
+packaged_name_server_joins() {
+    local line
+    build_deb
+    start_lab_with_name_server
+    run_on node3 umount /var/lib
+    exits 0 'sudo dpkg --install /mnt/peermon.deb'
+    shows 'sudo peermon join HOST'
+
+    while read -r line; do
+        [[ $line != *' join '* ]] || line+=' # asks for the code'
+        type_line "$line"
+    done < <(commands_of docs/dns.md Setup | grep '^sudo \(peermon\|service\) ')
+    check_name
+}
+
+join_without_sudo_names_system_daemon() {
+    local join
+    start_lab_with_name_server
+    type_line 'sudo ./install.sh --collector --links'
+    exits 4 'peermon query'
+    shows "'sudo [/a-z]*peermon join HOST' here"
+
+    exits 0 "peermon join node1 <<<$(invitation_code)"
+    shows 'no private daemon'
+    join=$(printed 'new invitation and run: ')
+    exits 2 "$(printed 'start it with: ')"
+    lacks 'host.collector'
+    type_line "$join # asks for the code"
+    check_name
+
+    # A daemon that has joined is left alone, even while it has no peers.
+    host=node1 start_invitation 'peermon invite --listen 1400'
+    exits 0 'sudo service peermon stop'
+    run_on node3 nft 'add table ip lab; add chain ip lab in { type filter hook input priority 0; }; add rule ip lab in udp dport 1288-1289 drop'
+    exits 0 'sudo service peermon start'
+    eventually has_hosts 1
+    exits 0 "rm -r ~/.config/peermon; peermon join node1:1400 <<<$(invitation_code)"
+    lacks 'has not joined'
 }
 
 right_key_needs_no_code() {

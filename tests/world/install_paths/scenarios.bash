@@ -175,6 +175,17 @@ legacy_start_lines_join() {
     follow_invitation
 }
 
+nameless_owner_is_shown_by_id() {
+    local command
+    install -d -o 61100 /home/nameless
+    HOME=/home/nameless setpriv --reuid 61100 --regid 61100 --clear-groups /mnt/peermon daemon --user --detach
+    for command in query 'daemon --user'; do
+        if enter "/mnt/peermon $command" &>"$screen"; then return 1; fi
+        shows 'user 61100'
+        lacks 'user user\|net join'
+    done
+}
+
 hints_manage_lone_daemon() {
     link_commands peermon
     for user in ada root; do

@@ -1,0 +1,90 @@
+# shellcheck shell=bash disable=SC2016,SC2154
+# Leaves the trial without root, by following the hints. It extends reading_order.bash.
+
+# node1 and node2 share ada's home, and each has the installer's daemon.
+install_in_shared_home() {
+    type_line './install.sh --user'
+    host=node2 type_line './install.sh --user --join node1:1288'
+}
+
+has_daemon() { enter '/mnt/peermon query --health -p '"${1:-1981}"; }
+lacks_daemon() { exits 3 '/mnt/peermon query --health -p 1981'; }
+
+second_host_leaves_shared_home() {
+    start_bare_hosts
+    mv /home/ada /home/real
+    ln -s real /home/ada
+    install_in_shared_home
+    host=node2 exits 0 'peermon daemon --user --detach -p 1300 -l 1982'
+    host=node2 exits 0 'cd; peermon run --detach --where "name == node2" -- sh -c "echo \$\$ >job; exec sleep 600"'
+    eventually test -s /home/ada/job
+    exits 0 './install.sh --uninstall --user'
+
+    host=node2 exits 2 'sudo ./install.sh'
+    lacks 'wait --all'
+    host=node2 has_daemon
+    host=node2 exits 0 "$(indented)"
+    host=node2 lacks_daemon
+    host=node2 has_daemon 1982
+    host=node2 exits 0 'kill -0 $(<~/job)'
+
+    host=node2 exits 1 './install.sh --uninstall --user'
+    shows 'not installed for you'
+    host=node2 exits 0 'sudo ./install.sh'
+}
+
+other_program_keeps_running() {
+    exits 0 'mkdir ~/bin; cp /mnt/peermon ~/bin; ~/bin/peermon daemon --user --detach; rm ~/bin/peermon'
+    exits 1 './install.sh --uninstall --user'
+    has_daemon
+
+    exits 2 'sudo ./install.sh'
+    exits 0 "$(indented)"
+    eventually exits 0 'sudo ./install.sh'
+}
+
+name_server_leaves_shared_home() {
+    start_bare_hosts
+    install_in_shared_home
+    host=node2 exits 2 'peermon daemon -p 1288 -c'
+    shows 'every host that shares this home'
+
+    if host=node2 on_terminal './install.sh --uninstall --user' &>"$screen" <<<n; then return 1; fi
+    shows 'removes the program from all'
+    host=node2 has_daemon
+    host=node2 exits 0 "$(indented)"
+    host=node2 exits 0 'sudo ./install.sh --collector'
+    host=node2 uses_system_daemon
+    exits 0 'smarterSSH -i'
+
+    # node1 is now the only host of the installation.
+    on_terminal './install.sh --uninstall --user' &>"$screen" </dev/null
+    lacks 'y/N'
+}
+
+deb_replaces_trial() {
+    local restart steps
+    build_deb
+    exits 0 './install.sh --user'
+    exits 0 'sudo dpkg --install /mnt/peermon.deb'
+    shows 'private daemon of ada'
+    lacks 'repeat this command'
+    steps=$(indented)
+    restart=$(printed 'then run: ')
+    has_daemon
+
+    exits 0 'sudo dpkg --install /mnt/peermon.deb'
+    lacks 'private daemon of ada'
+
+    exits 0 "$steps"
+    exits 0 "$restart"
+    eventually uses_system_daemon
+}
+
+package_ignores_other_owner_of_port() {
+    build_deb
+    python3 -c 'import socket, time; s = socket.socket(type=socket.SOCK_DGRAM); s.bind(("", 1288)); time.sleep(600)' &>/dev/null &
+    eventually exits 2 'sudo /mnt/peermon setup ports 1288 1981'
+    exits 0 'sudo dpkg --install /mnt/peermon.deb'
+    lacks 'then run: \|install.sh'
+}
