@@ -197,7 +197,6 @@ pub(crate) fn column_at(columns: &[(Column, Range<usize>)], x: usize) -> Option<
     columns.iter().find(|(_, place)| x <= place.end).map(|(column, _)| *column)
 }
 
-/// `1 host` or `2 hosts`.
 /// Counts the hosts at `indices` and sums the free resources of the available ones.
 pub(super) fn format_totals(listing: &Listing, indices: &[usize]) -> String {
     let hosts = indices.iter().map(|index| &listing.table.hosts[*index]);
