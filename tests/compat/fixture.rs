@@ -12,7 +12,7 @@ const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat/fixtures")
 /// The releases that have a directory of fixtures, oldest first.
 const RELEASES: &[&str] = &[
     "11a464b", "3373d26", "9c0b05fd", "061e0e00", "3ec7c9e7", "c744625e", "c542d0c5", "2ff35741", "66d9daf4",
-    "3596dc41",
+    "3596dc41", "35a56bf9",
 ];
 
 pub fn directory(release: &str) -> PathBuf {
