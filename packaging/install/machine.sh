@@ -48,9 +48,11 @@ refuse_forgotten_sysconfdir() {
     fi
 }
 
-# Links that are already in place need no write access.
-can_link() {
-    [ -w /usr/bin ] || [ -L /usr/bin/peermon ]
+# Call before the manifest lists the links, or every later run would try them too. Existing links need no write access.
+refuse_impossible_links() {
+    if [ "$links" = yes ] && [ ! -w /usr/bin ] && [ ! -L /usr/bin/peermon ]; then
+        fail 1 "--links: cannot write to /usr/bin" "omit --links, and call $peermon by its full path in a crontab"
+    fi
 }
 
 lay_out_machine() {
@@ -63,7 +65,7 @@ lay_out_machine() {
     esac
     lay_out_services
     # cron's PATH has only /usr/bin and /bin.
-    if [ "$binaries" != /usr/bin ] && { [ "$links" = yes ] || { is_ours /usr/bin/peermon && can_link; }; }; then
+    if [ "$binaries" != /usr/bin ] && { [ "$links" = yes ] || is_ours /usr/bin/peermon; }; then
         mkdir -p "$stage/usr/bin"
         ln -sf "$binaries/peermon" "$binaries/smarterSSH" "$binaries/autoMPIgen" "$stage/usr/bin"
     fi
@@ -133,7 +135,7 @@ install_machine() {
         fail 1 "peermon is installed here as a package" "upgrade the package (apt install ./peermon_*.deb), or remove it first; the settings and key are kept"
     [ -f "$manifest" ] || refuse_other_prefix
     [ "$sysconfdir_given" = yes ] || refuse_forgotten_sysconfdir
-    [ "$links" = no ] || can_link || fail 1 "--links: cannot write to /usr/bin" "omit --links, and call $peermon by its full path in a crontab"
+    refuse_impossible_links
     build
     "$built" --version >/dev/null ||
         fail 1 "cannot run the executable (tried $built --version)" "check its architecture, or unset PEERMON_BINARY to build on this host"

@@ -157,7 +157,7 @@ uses_only_net() {
 confirm_shared_home() {
     is_home_shared || return 0
     say "Other hosts share this home directory, so uninstalling removes the program from all of them."
-    say "To stop only this host's daemon, run this instead:"
+    say "This command stops only this host's daemon, and keeps the program:"
     say "    $(quoted "$peermon") daemon --user --stop && rm -f $(quoted "$hosts/$(uname -n)")"
     confirm "Uninstall for all hosts?"
 }
@@ -238,7 +238,7 @@ uninstall_user() {
     forget_client_port
     rm -f "$hosts/$(uname -n)" "$binaries"/.peermon.replaced.*
     for host in "$hosts"/*; do
-        [ ! -e "$host" ] || say "a daemon may still run on ${host##*/}; stop it there with systemctl --user stop peermon, or kill it"
+        [ ! -e "$host" ] || say "a daemon may still run on ${host##*/}; run this command there too, or kill it"
     done
     rm -rf "$hosts"
     remove_files "$manifest"

@@ -43,7 +43,7 @@ advise_on_private_daemon() {
     advice=$(/usr/bin/peermon setup ports "$gossip_port" "$client_port" 2>&1) || :
     case $advice in
     *'a private daemon'*)
-        printf '%%s\n' "$advice" | sed '1s/^peermon setup: //; s/^hint: then repeat this command; //' >&2
+        printf '%%s\n' "$advice" | sed '1s/^install\.sh: //; s/^hint: then repeat this command; //' >&2
         echo "then run: sudo systemctl restart peermon" >&2
         ;;
     esac

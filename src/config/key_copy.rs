@@ -14,11 +14,9 @@ use crate::os::process::privileges;
 use crate::os::shell;
 
 /// The advice for a TSIG key outside peermon's configuration directories, which may be the name server's own file.
-/// An ordinary user's file needs none. Root's does, because BIND's keys belong to root.
 pub(crate) fn dns_key_advice(path: &Path, trusted: TrustedOwners, environment: &Environment) -> Option<String> {
     let path = path::absolute(path).ok()?;
-    let is_users_file = privileges::current_uid() != 0 && privileges::is_owned_by_current_user(&path);
-    if is_users_file || is_in_config_directory(&path, environment) {
+    if is_personal_file(&path) || is_in_config_directory(&path, environment) {
         return None;
     }
 
@@ -39,6 +37,13 @@ pub(crate) fn cluster_key_advice(path: &Path, trusted: TrustedOwners) -> Option<
 
     let repair = trusted.repair_command(path, fs::symlink_metadata(path).ok()?.uid());
     Some(format!("if this is peermon's cluster key, and not a name server's, run: {repair}"))
+}
+
+/// Whether an ordinary user owns `path` and can write to its directory. BIND's keys belong to root, or to an
+/// administrator who moved them into BIND's directory with sudo.
+fn is_personal_file(path: &Path) -> bool {
+    let is_directory_writable = path.parent().is_some_and(|directory| access(directory, AccessFlags::W_OK).is_ok());
+    privileges::current_uid() != 0 && privileges::is_owned_by_current_user(path) && is_directory_writable
 }
 
 fn is_in_config_directory(path: &Path, environment: &Environment) -> bool {

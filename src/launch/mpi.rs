@@ -9,10 +9,11 @@ use std::{env, fs};
 
 use super::script_position;
 
-/// The default binding of Open MPI 4 and 5. MPICH binds nothing by default.
-const BINDING_VARS: [&str; 2] = ["OMPI_MCA_hwloc_base_binding_policy", "PRTE_MCA_hwloc_default_binding_policy"];
+/// The default binding of Open MPI 4 and 5. Each version ignores the other's variable. MPICH binds nothing by default.
+const OPEN_MPI_4_BINDING_VAR: &str = "OMPI_MCA_hwloc_base_binding_policy";
+const OPEN_MPI_5_BINDING_VAR: &str = "PRTE_MCA_hwloc_default_binding_policy";
 
-/// Signs that the user has chosen a binding, which [`BINDING_VARS`] would override. `--bind-to` is absent, because it
+/// Signs that the user has chosen a binding, which those variables would override. `--bind-to` is absent, because it
 /// wins anyway.
 ///
 /// They are spelled as in `MpiSettings`: `--cpus-per-proc` contains `cpus_per_proc`, and `--map-by slot:PE=4` contains
@@ -21,9 +22,6 @@ const BINDING_KEYWORDS: &[&str] = &[
     "binding_policy=",
     " hwloc_base_binding_policy",
     " hwloc_default_binding_policy",
-    "mca_bindto",
-    " bindto ",
-    " bindto=",
     "bind_to_core",
     "bind_to_socket",
     "rankfile",
@@ -33,6 +31,11 @@ const BINDING_KEYWORDS: &[&str] = &[
     "cpus_per_proc",
     "cpus_per_rank",
 ];
+
+/// Signs of `bindto`, the newer name of Open MPI 5's parameter, which Open MPI 4 ignores. `bindto=` counts only with a
+/// policy, because scripts also use that name for an address.
+const BINDTO_KEYWORDS: &[&str] =
+    &["mca_bindto", " bindto ", " bindto=core", " bindto=hwthread", " bindto=numa", " bindto=package"];
 
 /// These name more parameter files, which could set anything. `__tune` is the normalised form of `--tune`.
 const PARAMETER_FILE_KEYWORDS: &[&str] = &["mca_base_param_file", "mca_base_envar_file", "__tune "];
@@ -92,7 +95,10 @@ impl MpiSettings {
     pub fn shared_host_variables(&self) -> Vec<(&'static str, &'static str)> {
         let mut variables = Vec::new();
         if !self.mentions(BINDING_KEYWORDS) {
-            variables.extend(BINDING_VARS.map(|name| (name, "none")));
+            variables.push((OPEN_MPI_4_BINDING_VAR, "none"));
+            if !self.mentions(BINDTO_KEYWORDS) {
+                variables.push((OPEN_MPI_5_BINDING_VAR, "none"));
+            }
         }
         if !self.mentions(&["mpi_yield_when_idle"]) {
             variables.push(("OMPI_MCA_mpi_yield_when_idle", "1"));

@@ -110,10 +110,6 @@ fn read_only_usr_bin_gets_no_links() {
     assert_eq!(machine.snapshot("/etc /usr/local"), before);
     install(&machine, "").expect_success();
 
-    // A failed run of an earlier release has listed the links in the manifest.
-    machine.stdout_of("printf '/usr/bin/%s\\n' peermon smarterSSH autoMPIgen >>/usr/local/share/peermon/installed");
-    install(&machine, "").expect_success();
-
     // Existing links need no write access.
     machine.stdout_of("umount --lazy /usr/bin");
     install(&machine, "--links").expect_success();

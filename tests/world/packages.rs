@@ -461,7 +461,10 @@ fn rpm_advises_on_private_daemon() {
     };
 
     let advice = ["a private daemon of root", "./install.sh --uninstall --user", "then run: sudo systemctl restart"];
-    check_contains(&run_rpm("--install"), &advice);
+    let output = run_rpm("--install");
+    check_contains(&output, &advice);
+    assert!(!output.contains("install.sh: "), "{output}");
+
     let upgrade = run_rpm("--upgrade --replacepkgs");
     assert!(!upgrade.contains("private daemon"), "{upgrade}");
 }

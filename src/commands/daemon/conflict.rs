@@ -51,10 +51,13 @@ pub(super) fn find(settings: &DaemonSettings, environment: &Environment) -> Opti
     let alternative = if daemon.is_private { second_daemon_hint } else { OWN_NETWORK_HINT.to_owned() };
     // A user who starts a private daemon does not mean to change the system's.
     let is_unrelated = settings.scope == DaemonScope::User && !daemon.is_private;
+    let reach = if daemon.is_private { " (the setting applies to every host that shares this home)" } else { "" };
     let hint = match (settings.is_monitor_only, daemon.is_collector) {
         _ if is_unrelated => format!("inspect it with 'peermon status'; {alternative}"),
-        (true, false) => format!("to make it a collector, {}", daemon.collector_commands(true)),
-        (false, true) => format!("it is a collector; to make it accept work, {}", daemon.collector_commands(false)),
+        (true, false) => format!("to make it a collector{reach}, {}", daemon.collector_commands(true)),
+        (false, true) => {
+            format!("it is a collector; to make it accept work{reach}, {}", daemon.collector_commands(false))
+        }
         (true, true) => format!("it is a collector already; {alternative}"),
         (false, false) => format!("inspect it with 'peermon status'; {alternative}"),
     };
@@ -121,8 +124,7 @@ impl RunningDaemon {
     /// The instruction to set `host.collector` and restart this daemon.
     fn collector_commands(&self, is_collector: bool) -> String {
         if self.is_private {
-            let commands = self.private_commands(&format!("peermon settings set --user host.collector {is_collector}"));
-            return format!("set host.collector, which applies to every host that shares this home; {commands}");
+            return self.private_commands(&format!("peermon settings set --user host.collector {is_collector}"));
         }
 
         let sudo = shell::sudo_prefix();

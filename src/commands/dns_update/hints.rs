@@ -122,8 +122,8 @@ pub(super) fn dns_failure(error: &DnsError) -> Failure {
         }
         DnsError::Alias { .. } => (
             Exit::Usage,
-            "if you made a zone for peermon, pass it as --zone; otherwise use a different --name, or remove the CNAME \
-             record",
+            "if you made a zone for peermon, pass it as --zone and omit --name; otherwise use a different --name, \
+             or remove the CNAME record",
         ),
         DnsError::BelowDname { .. } => (Exit::Usage, "use a --name outside the DNAME's subtree"),
         DnsError::TooLarge(_) => (Exit::Failed, "delete the existing records with nsupdate, then try again"),

@@ -126,7 +126,7 @@ pub(super) fn warn_if_tmp_is_full(hosts: &[&HostView], console: &Console) {
     let full: Vec<&HostView> = hosts.iter().copied().filter(|host| has_full_tmp(host)).collect();
     if !full.is_empty() {
         console.warn(format_args!(
-            "/tmp is full on {}, so the job may fail to start; omit such hosts with --exclude",
+            "/tmp has almost no free space on {}, so the job may fail to start; omit such hosts with --exclude",
             list_names(&full)
         ));
     }

@@ -120,7 +120,8 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
     }
 
     let report = report_login_results(&results, console);
-    if report.is_ok() {
+    // The reminder stays if no login of the user's own account was needed.
+    if report.is_ok() && !results.is_empty() && login.options.login.is_none() {
         reminder::dismiss_launcher_logins_reminder(&query.settings.environment);
     }
     if report.is_ok() || results.iter().any(|(_, result)| matches!(result, LoginCheckResult::Succeeded)) {

@@ -129,7 +129,7 @@ fn full_tmp_of_chosen_host_is_reported() {
     let outcome = run_against(&daemon, "mpigen -n 3 -").expect_success();
     assert_eq!(outcome.stdout, with_addresses("node1\nnode2\nnode3\n"));
     assert!(
-        outcome.stderr.contains("/tmp is full on node3, so") && outcome.stderr.contains("--exclude"),
+        outcome.stderr.contains("no free space on node3, so") && outcome.stderr.contains("--exclude"),
         "{outcome:?}"
     );
     assert!(!run_against(&daemon, "mpigen -n 2 -").expect_success().stderr.contains("/tmp"));

@@ -49,7 +49,9 @@ fn renamed_binding_parameter_is_respected() {
     let cluster = Cluster::start(&[0]);
     let script = "env | grep ^PRTE_";
     assert_eq!(cluster.run("run --env PRTE_MCA_bindto=core", script).stdout, "PRTE_MCA_bindto=core\n");
-    let unrelated = cluster.run("run", &format!(": SO_BINDTODEVICE bindToPort; {script}"));
+    let open_mpi_4 = cluster.run("run --env PRTE_MCA_bindto=none", "echo $OMPI_MCA_hwloc_base_binding_policy");
+    assert_eq!(open_mpi_4.stdout, "none\n");
+    let unrelated = cluster.run("run", &format!(": SO_BINDTODEVICE bindToPort BINDTO=0.0.0.0; {script}"));
     assert_eq!(unrelated.stdout, "PRTE_MCA_hwloc_default_binding_policy=none\n");
 
     for line in ["bindto = core\n", "bindto=core\n"] {

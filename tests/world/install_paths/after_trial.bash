@@ -67,7 +67,7 @@ deb_replaces_trial() {
     build_deb
     exits 0 './install.sh --user'
     exits 0 'sudo dpkg --install /mnt/peermon.deb'
-    shows 'private daemon of ada'
+    shows '^a private daemon of ada'
     lacks 'repeat this command'
     steps=$(indented)
     restart=$(printed 'then run: ')

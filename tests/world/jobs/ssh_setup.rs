@@ -57,6 +57,8 @@ script -qec 'peermon mpigen -n 1 hosts' /dev/null | grep 'ssh-config prepare'
 
 rm ~/.local/state/peermon/told-logins
 start_sshd 4
+peermon ssh-config prepare -l root
+test ! -e ~/.local/state/peermon/told-logins
 peermon ssh-config prepare
 omits 'ssh-config prepare' script -qec 'peermon mpigen -n 1 hosts' /dev/null
 "#);

@@ -137,6 +137,11 @@ own_key_of_user() {
     if as_ada 'peermon dns-update --key-file /tmp/own.key'; then return 1; fi
     as_ada "$(sed -n 's/^hint: \(chmod 600 \)/\1/p' "$OUTPUT")"
     as_ada 'peermon dns-update --key-file /tmp/own.key'
+
+    # She has moved this one into BIND's directory.
+    install -D -o ada -g bind -m 640 /tmp/dns.key /tmp/bind/moved.key
+    if as_ada 'HOME=/tmp/ada peermon dns-update --key-file /tmp/bind/moved.key'; then return 1; fi
+    grep -q 'private copy' "$OUTPUT"
 }
 
 name_server_key_given_to_daemon() {
