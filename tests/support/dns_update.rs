@@ -102,7 +102,7 @@ pub fn run_with_key(behavior: Behavior, arguments: &str) -> (Outcome, FakeServer
 pub fn check_fails(behavior: Behavior, code: i32, message: &str, hint: &str) {
     let description = format!("{behavior:?}");
     let (outcome, server) = run_with_key(behavior, "");
-    eprintln!("{description}");
+    assert_eq!(outcome.code, Some(code), "{description}: {outcome:?}");
     check_failure(&outcome, code, message, hint);
     assert_eq!(server.applied_updates(), 0, "{description}");
     assert!(outcome.stderr.starts_with("peermon dns-update: "), "{outcome:?}");
