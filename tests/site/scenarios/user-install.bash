@@ -20,7 +20,7 @@ printed ActiveState=inactive
 printed '^2$'
 
 step "an upgrade on gpu2 leaves gpu1 the program that it runs"
-as "$ada" gpu2 'cp /opt/peermon/bin/peermon /tmp/peermon; echo newer >>/tmp/peermon
+as "$ada" gpu2 'loginctl enable-linger; cp /opt/peermon/bin/peermon /tmp/peermon; echo newer >>/tmp/peermon
     PEERMON_BINARY=/tmp/peermon /opt/peermon/install.sh --user --join gpu1:$(peermon settings get --user gossip.port)
     rm /tmp/peermon
     systemctl --user is-active peermon
@@ -31,5 +31,7 @@ step "removal"
 as "$ada" gpu2 'peermon net down --purge'
 expect 0 as "$ada" gpu1 '/opt/peermon/install.sh --uninstall --user'
 printed 'may still run on gpu2'
+expect 0 as "$ada" gpu2 '/opt/peermon/install.sh --uninstall --user; systemctl --user show -p MainPID peermon'
+printed '^MainPID=0'
 expect 0 on fs "find /export/home/$ada -size +1M ! -name '.nfs*'"
 not_printed .
