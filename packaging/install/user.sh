@@ -238,7 +238,7 @@ uninstall_user() {
     forget_client_port
     rm -f "$hosts/$(uname -n)" "$binaries"/.peermon.replaced.*
     for host in "$hosts"/*; do
-        [ ! -e "$host" ] || say "a daemon may still run on ${host##*/}; run this command there too, or kill it"
+        [ ! -e "$host" ] || say "a daemon may still run on ${host##*/}; run ./install.sh --uninstall --user there too, or kill it"
     done
     rm -rf "$hosts"
     remove_files "$manifest"
