@@ -24,7 +24,7 @@ const LAYERS: &[Layer] = &[
     ("facts", Kind::Pure, &["model", "model::parse", "model::cbor"]),
     ("wire", Kind::Pure, &["model", "model::cbor", "model::reservation", "facts"]),
     ("scheduler", Kind::Pure, &[]),
-    ("scheduler::dispatch", Kind::Pure, &["model"]),
+    ("scheduler::dispatch", Kind::Pure, &["model", "model::parse"]),
     ("scheduler::placement", Kind::Pure, &["model", "model::parse", "facts"]),
     ("scheduler::reservation", Kind::Pure, &["model", "model::reservation"]),
     // Only in unit tests.
