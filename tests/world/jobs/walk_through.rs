@@ -8,6 +8,8 @@ use crate::readme::code_blocks;
 const SCRIPT: &str = r#"
 start_group 2 2 2 2
 cp /usr/bin/dash /mnt/stand-ins/python
+# Without this line in the crontab, `prepare` would ask to add one on any machine that has cron.
+printf '%s\n' '#!/bin/sh' 'echo @reboot peermon jobs' | install /dev/stdin /mnt/stand-ins/crontab
 install -d -m 777 /home/project /home/project/data
 cd /home/project
 touch data/set
