@@ -105,9 +105,11 @@ fn missing_or_insecure_key_files_are_rejected() {
     check_key_file("none.key", "key file none.key does not exist", "tsig-keygen");
     check_key_file(home.to_str().unwrap(), "is not a regular file", "mode 0600");
     let path = updater.write_key("k", "hmac-sha256", SECRET);
+    // Root's file may be the name server's, so root is advised to copy it.
+    let advice = if getuid().is_root() { "install -m 600 " } else { "chmod 600 k.key" };
     for mode in [0o644, 0o640, 0o604] {
         fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
-        check_key_file("k.key", "is accessible to other users", "install -m 600 ");
+        check_key_file("k.key", "is accessible to other users", advice);
     }
     symlink(&path, home.join("link")).unwrap();
     check_key_file("link", "is a symbolic link", "the link's target");
