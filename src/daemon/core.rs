@@ -43,6 +43,7 @@ use crate::facts::{self, FactSource, HostFacts, UserPresence};
 use crate::model::gpu_id::GpuId;
 use crate::model::{Destination, Message, OptionalFacts, Row, Timestamp};
 use crate::os::clock::{self, ClockJumpDetector};
+use crate::os::net::addresses;
 use crate::os::net::sockets::ReceiveBuffer;
 use crate::os::poller::Poller;
 use crate::scheduler::placement::advertised::RecentPlacements;
@@ -528,11 +529,7 @@ impl CoreThread {
         }
 
         self.update_warnings(&sample);
-        if self.settings.has_default_sshd_check
-            && !self.settings.is_monitor_only
-            && let Some(reading) = self.sensors.sshd()
-            && self.sshd_check.is_failing(&reading, self.address_tracker.identity().endpoint.address)
-        {
+        if self.is_sshd_missing() {
             facts::mark_sshd_missing(&mut sample);
         }
         let now = clock::now();
@@ -553,6 +550,19 @@ impl CoreThread {
         }
         facts::add_warnings(self.warnings.current(), &mut sample, metadata_len_max);
         sample
+    }
+
+    /// Runs the default sshd check, unless this host accepts no work.
+    fn is_sshd_missing(&mut self) -> bool {
+        if !self.settings.has_default_sshd_check || self.settings.is_monitor_only {
+            return false;
+        }
+        let Some(reading) = self.sensors.sshd() else { return false };
+
+        let node = self.transport.membership.node();
+        self.sshd_check.is_failing(&reading, self.address_tracker.identity().endpoint.address, || {
+            node.peer_addresses(usize::MAX).iter().any(|peer| !addresses::is_local(peer.ip()))
+        })
     }
 
     fn update_warnings(&mut self, sample: &HostFacts) {

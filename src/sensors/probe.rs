@@ -194,7 +194,7 @@ impl MetricProbe {
             MetricReader::Users(sessions) => MetricValue::Users(sessions.read(machine)),
             MetricReader::DrainFile => MetricValue::DrainFile(DrainFile::find(machine)),
             MetricReader::Sshd(reader) => {
-                MetricValue::Sshd(SshdReading { read_at: cx.now, addresses: reader.read(machine, cx) })
+                MetricValue::Sshd(SshdReading { read_at: cx.now, listeners: reader.read(machine, cx) })
             }
             MetricReader::Condition => MetricValue::Condition(HostCondition::read(machine)),
             MetricReader::FreeSpace(name, path) => {

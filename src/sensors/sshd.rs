@@ -18,13 +18,25 @@ use crate::os::net::sock_diag::SockDiag;
 /// The files below `/etc` that can name other ports.
 const CONFIG_FILES: [&str; 3] = ["ssh/sshd_config", "systemd/system/ssh.socket", "systemd/system/sshd.socket"];
 
+/// The programs in `/usr/sbin` that accept ssh logins.
+const SERVER_PROGRAMS: [&str; 3] = ["sshd", "dropbear", "tinysshd"];
+
 /// Where sshd listened at one time.
 #[derive(Clone, Debug)]
 pub struct SshdReading {
     /// That time.
     pub read_at: Timestamp,
-    /// The addresses of the listeners on ssh ports, or why they are unknown.
-    pub addresses: Result<Vec<IpAddr>, String>,
+    /// The listeners, or why they are unknown.
+    pub listeners: Result<SshListeners, String>,
+}
+
+/// What the listening sockets reveal about ssh servers.
+#[derive(Clone, Debug)]
+pub struct SshListeners {
+    /// The addresses of the listeners on ssh ports.
+    pub addresses: Vec<IpAddr>,
+    /// Whether the host has no ssh server on any other port either.
+    pub is_server_absent: bool,
 }
 
 /// Keeps its socket and its last result between samples.
@@ -32,20 +44,20 @@ pub struct SshdReading {
 pub(super) struct SshdReader {
     /// The socket and its permit to stay open.
     socket: Option<(SockDiag, Arc<()>)>,
-    /// All listeners, and the addresses of those on ssh ports. The configuration is read again if the former change.
-    previous: Option<(Vec<SocketAddr>, Vec<IpAddr>)>,
+    /// All listeners, and what they reveal. The configuration is read again if the former change.
+    previous: Option<(Vec<SocketAddr>, SshListeners)>,
 }
 
 impl SshdReader {
-    /// The addresses of the listeners on ssh ports, or why they are unknown.
-    pub fn read(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) -> Result<Vec<IpAddr>, String> {
+    /// The listeners, or why they are unknown.
+    pub fn read(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) -> Result<SshListeners, String> {
         let socket = self.socket.take().map_or_else(SockDiag::open, |(socket, _)| Ok(socket));
         let socket = socket.map_err(|error| error.to_string())?;
         let listeners = socket.tcp_listeners().map_err(|error| error.to_string())?;
         self.socket = cx.open_file_limit.permit().map(|permit| (socket, permit));
 
-        if let Some((_, addresses)) = self.previous.as_ref().filter(|(previous, _)| *previous == listeners) {
-            return Ok(addresses.clone());
+        if let Some((_, result)) = self.previous.as_ref().filter(|(previous, _)| *previous == listeners) {
+            return Ok(result.clone());
         }
 
         let ports = configured_ports(machine);
@@ -54,12 +66,26 @@ impl SshdReader {
         if addresses.is_empty() && is_sshd_running(machine) {
             // sshd runs, but on no known port, so assume that it listens everywhere. Its port may be on its command
             // line, or in a file that only root can read.
-            return Ok(vec![Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()]);
+            let addresses = vec![Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
+            return Ok(SshListeners { addresses, is_server_absent: false });
         }
 
-        self.previous = Some((listeners, addresses.clone()));
-        Ok(addresses)
+        let is_server_absent = addresses.is_empty() && !may_use_unknown_port(machine, &listeners);
+        let result = SshListeners { addresses, is_server_absent };
+        self.previous = Some((listeners, result.clone()));
+        Ok(result)
     }
+}
+
+/// Whether an ssh server is installed, and other hosts can reach a listener that may be its own. Without `/usr/sbin`,
+/// as on NixOS, nothing is known about installed servers.
+fn may_use_unknown_port(machine: &LocalMachine, listeners: &[SocketAddr]) -> bool {
+    if !machine.usr_sbin.is_dir() {
+        return true;
+    }
+
+    let is_installed = SERVER_PROGRAMS.iter().any(|name| machine.usr_sbin.join(name).exists());
+    is_installed && listeners.iter().any(|listener| !listener.ip().to_canonical().is_loopback())
 }
 
 /// Port 22, and the ports in the readable configuration files and their drop-ins.

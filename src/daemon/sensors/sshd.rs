@@ -1,4 +1,7 @@
-//! The default sshd check: warns if sshd was once seen on this host but does not listen at the advertised address.
+//! The default sshd check: warns if sshd is expected on this host but does not listen at the advertised address.
+//!
+//! sshd is expected once it has been seen, or once the daemon has had a peer on another machine while this host had no
+//! ssh server at all.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -9,7 +12,7 @@ use tracing::{info, warn};
 
 use crate::model::Timestamp;
 use crate::os::fs::atomic_file;
-use crate::sensors::SshdReading;
+use crate::sensors::{SshListeners, SshdReading};
 
 /// How long sshd must be missing. With readings at 0, 5 and 10 s, the third fails the check. A restart is much quicker.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(8);
@@ -22,6 +25,7 @@ pub(crate) struct SshdCheck {
     /// An empty file that exists once sshd has been seen, so that a failure of sshd at boot is detected too.
     marker_path: PathBuf,
     has_seen_sshd: bool,
+    has_had_remote_peer: bool,
     /// `None` once sshd has started.
     grace_period_end: Option<Timestamp>,
     missing_since: Option<Timestamp>,
@@ -32,35 +36,55 @@ impl SshdCheck {
     pub fn new(now: Timestamp, marker_path: PathBuf) -> Self {
         let has_seen_sshd = marker_path.exists();
         let grace_period_end = Some(now.after(STARTUP_GRACE_PERIOD));
-        Self { marker_path, has_seen_sshd, grace_period_end, missing_since: None, has_logged_error: false }
+        Self {
+            marker_path,
+            has_seen_sshd,
+            has_had_remote_peer: false,
+            grace_period_end,
+            missing_since: None,
+            has_logged_error: false,
+        }
     }
 
     /// Takes the latest reading, and returns whether sshd is missing at the advertised `address`.
-    pub fn is_failing(&mut self, reading: &SshdReading, address: IpAddr) -> bool {
-        let is_reachable = |listener: &IpAddr| {
-            *listener == address || (listener.is_unspecified() && listener.is_ipv4() == address.is_ipv4())
-        };
-        // An sshd that serves only the other address family still shows that this host is meant to accept logins.
-        if reading.addresses.iter().flatten().any(IpAddr::is_unspecified) {
-            self.record_sshd_seen();
-        }
-
-        // A missing listener counts only if sshd has been seen and has had time to start. Any other result, including
-        // an error, restarts the confirmation time.
-        match &reading.addresses {
-            Ok(listeners) if listeners.iter().any(is_reachable) => self.record_sshd_seen(),
-            Ok(_) if self.has_seen_sshd && self.grace_period_end.is_none_or(|end| reading.read_at >= end) => {
-                return reading.read_at.since(*self.missing_since.get_or_insert(reading.read_at)) >= CONFIRMATION_TIME;
-            }
-            Ok(_) => {}
+    pub fn is_failing(&mut self, reading: &SshdReading, address: IpAddr, has_remote_peer: impl Fn() -> bool) -> bool {
+        let is_missing = match &reading.listeners {
+            Ok(listeners) => self.is_missing(listeners, address, has_remote_peer),
             Err(error) => {
                 if !std::mem::replace(&mut self.has_logged_error, true) {
                     info!("cannot check whether sshd listens: {error}");
                 }
+                false
             }
+        };
+
+        // A missing listener counts only if sshd has had time to start. Any other result, including an error, restarts
+        // the confirmation time.
+        if is_missing && self.grace_period_end.is_none_or(|end| reading.read_at >= end) {
+            return reading.read_at.since(*self.missing_since.get_or_insert(reading.read_at)) >= CONFIRMATION_TIME;
         }
         self.missing_since = None;
         false
+    }
+
+    /// Whether sshd is expected, but does not listen at `address`.
+    fn is_missing(&mut self, listeners: &SshListeners, address: IpAddr, has_remote_peer: impl Fn() -> bool) -> bool {
+        let is_reachable = listeners.addresses.iter().any(|listener| {
+            *listener == address || (listener.is_unspecified() && listener.is_ipv4() == address.is_ipv4())
+        });
+        // An sshd that serves only the other address family still shows that this host is meant to accept logins.
+        if is_reachable || listeners.addresses.iter().any(IpAddr::is_unspecified) {
+            self.record_sshd_seen();
+        }
+
+        if self.has_seen_sshd {
+            return !is_reachable;
+        }
+        if !listeners.is_server_absent {
+            return false;
+        }
+        self.has_had_remote_peer = self.has_had_remote_peer || has_remote_peer();
+        self.has_had_remote_peer
     }
 
     /// Writes the marker in a separate thread, because the disk may hang.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use nix::sys::signal::Signal;
+use peermon::facts::lacks_sshd;
 
 use super::harness::{Host, Lab, binary, key_file_text};
 use super::in_lab;
@@ -147,6 +148,40 @@ fn lost_sshd_is_reported() {
             let ranking = stdout(&lab[never], "query");
             ensure(ranking.lines().nth(4) == Some(&lab[never].name), ranking)
         });
+    });
+}
+
+#[test]
+fn host_that_never_had_sshd_is_reported() {
+    in_lab(|| {
+        let mut lab = Lab::seeded(8, 2);
+        let [watcher, uninstalled, disabled, second_address, hidden_port, activated, collector, alone] =
+            [0, 1, 2, 3, 4, 5, 6, 7];
+        for index in uninstalled..=alone {
+            fs::create_dir_all(lab[index].proc_root().join("sbin")).unwrap();
+        }
+        for index in [disabled, second_address, hidden_port, activated] {
+            fs::write(lab[index].proc_root().join("sbin/sshd"), "").unwrap();
+        }
+        lab[second_address].network.ip("address add 192.0.2.7/32 dev eth0\n");
+        lab[collector].write_config("peermon.toml", "[host]\ncollector = true\n");
+        lab.partition(&[&[0, 1, 2, 3, 4, 5, 6], &[alone]]);
+        let _listeners = [
+            listen(&lab[uninstalled], "0.0.0.0:111"),
+            listen(&lab[second_address], "192.0.2.7:22"),
+            listen(&lab[hidden_port], "0.0.0.0:2222"),
+            listen(&lab[activated], "[::]:22"),
+        ];
+        lab.start();
+
+        for index in [uninstalled, disabled] {
+            wait_for_event(&lab[watcher], &format!("{} warning sshd: is down", lab[index].name));
+        }
+        // The other hosts started at the same time, so one more reading would reveal a warning of theirs.
+        thread::sleep(Duration::from_secs(6));
+        let logged = events(&lab[watcher]);
+        assert_eq!(logged.iter().filter(|event| event.contains("sshd")).count(), 2, "{logged:?}");
+        assert!(!lacks_sshd(&lab[alone].view_of(&lab[alone].name).unwrap()));
     });
 }
 
