@@ -696,7 +696,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s v -l verbose 
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s I -l ip -l IP -d 'Write IP addresses instead of names'
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s q -l quantify -d 'Give each host one slot per CPU, counting hardware threads'
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s x -l cpus -d 'Make -n count slots instead of hosts (needs -q or -s cores)'
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l exact -d 'Reduce the last host\'s slots so that the total is exactly N (needs -x)'
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l exact -d 'Write exactly N slots in total, or fail (needs -x)'
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l print-include -d 'Print the value for deepspeed --include that selects the free GPUs'
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l no-pending -d 'Do not count the job as pending load on the chosen hosts'
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'

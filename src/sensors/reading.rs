@@ -255,7 +255,7 @@ impl Readings {
         let published_dirs = self.free_space.iter().filter(|(name, _)| name.as_ref() != ROOT_DIR_NAME);
         DiskSpace {
             swap_used,
-            free: published_dirs.map(|(name, usage)| (name.as_ref(), usage.map(|usage| usage.free_bytes))).collect(),
+            free: published_dirs.map(|(name, usage)| (name.as_ref(), usage.map(DiskUsage::usable_bytes))).collect(),
         }
         .add_to_facts(&mut facts);
         facts

@@ -80,7 +80,7 @@ pub struct MpigenArgs {
     /// Make -n count slots instead of hosts (needs -q or -s cores)
     #[arg(short = 'x', long)]
     pub cpus: bool,
-    /// Reduce the last host's slots so that the total is exactly N (needs -x)
+    /// Write exactly N slots in total, or fail (needs -x)
     #[arg(long, requires = "cpus")]
     pub exact: bool,
     /// Write the format of this launcher [default: openmpi]

@@ -12,12 +12,15 @@ use crate::launch::ssh::candidates::exclude_untrusted_host_names;
 use crate::launch::ssh::refusals;
 use crate::model::{HostView, NodeId};
 use crate::scheduler::placement::{
-    HostSlots, RankedHost, Ranking, SlotAssignment, SlotRequest, SlotsPerHost, assign_equal_slots, assign_slots,
-    busy_cpus, fit_slots,
+    ExclusionReason, HostSlots, RankedHost, Ranking, SlotAssignment, SlotRequest, SlotsPerHost, assign_equal_slots,
+    assign_slots, busy_cpus, fit_slots,
 };
 
 /// Below this free space, `/tmp` counts as full. A full ext4 file system still reports a little.
 const TMP_FREE_BYTES_MIN: u64 = 10 << 20;
+
+/// The reasons for which a launcher cannot use a host that is otherwise eligible.
+pub(super) const OBSTACLES: [ExclusionReason; 2] = [ExclusionReason::SshdDown, ExclusionReason::TmpFull];
 
 /// The size and shape of a job.
 pub(super) struct Job {
@@ -66,6 +69,7 @@ impl Job {
     ) -> SlotAssignment<'a> {
         let refusing = refusing_hosts(query, table);
         exclude_untrusted_host_names(query, ranking, console);
+        self.exclude_unusable_hosts(query, table, ranking);
         refusals::demote_refusing_hosts(&refusing, ranking, None);
         if self.is_fitted(query) {
             let assignment = fit_slots(&ranking.eligible, self.request, self.slots, &refusing);
@@ -80,6 +84,41 @@ impl Job {
         let assignment = self.assign_in_order(&ranking.eligible);
         move_to_front(&assignment, ranking);
         assignment
+    }
+
+    /// Why the launcher cannot start processes on `host`. It needs no login on this host, and only Open MPI needs `/tmp`.
+    fn obstacle(&self, host: &HostView, table: &HostTable) -> Option<ExclusionReason> {
+        if self.format.traits().needs_logins && host.id != table.own && lacks_sshd(host) {
+            return Some(ExclusionReason::SshdDown);
+        }
+
+        let is_tmp_full = free_bytes_in_dir(host, TMP_DIR_NAME).is_some_and(|free| free < TMP_FREE_BYTES_MIN);
+        (is_tmp_full && self.format.is_for_open_mpi()).then_some(ExclusionReason::TmpFull)
+    }
+
+    /// Excludes the hosts that have an obstacle. If all have one, they are kept, except under `--strict`.
+    fn exclude_unusable_hosts(&self, query: &HostQuery, table: &HostTable, ranking: &mut Ranking<'_>) {
+        let has_usable_host = ranking.eligible.iter().any(|ranked| self.obstacle(ranked.host, table).is_none());
+        if !has_usable_host && !query.is_strict() {
+            return;
+        }
+
+        for reason in &OBSTACLES {
+            ranking.exclude(reason, |host| self.obstacle(host, table).as_ref() == Some(reason));
+        }
+    }
+
+    /// Lists those of `hosts` that have an obstacle, as in `node3, node4 (without sshd)`. `None` if there are none.
+    pub fn describe_obstacles(&self, hosts: &[&HostView], table: &HostTable) -> Option<String> {
+        let mut groups = Vec::new();
+        for reason in &OBSTACLES {
+            let mut affected = hosts.to_vec();
+            affected.retain(|host| self.obstacle(host, table).as_ref() == Some(reason));
+            if !affected.is_empty() {
+                groups.push(format!("{} ({})", list_names(&affected), reason.short_label()));
+            }
+        }
+        (!groups.is_empty()).then(|| groups.join(" and "))
     }
 
     /// Takes the first of `hosts` that meet the request, whether or not they are idle.
@@ -104,13 +143,6 @@ fn refusing_hosts(query: &HostQuery, table: &HostTable) -> Vec<NodeId> {
 }
 
 pub(super) fn warn_if_logins_fail(hosts: &[&HostView], query: &HostQuery, table: &HostTable, console: &Console) {
-    let without_sshd: Vec<&HostView> = hosts.iter().copied().filter(|host| lacks_sshd(host)).collect();
-    let is_local_job = hosts.iter().all(|host| host.id == table.own);
-    if !without_sshd.is_empty() && !is_local_job {
-        console
-            .warn(format_args!("sshd is down on {}, but too few other hosts are eligible", list_names(&without_sshd)));
-    }
-
     let refusing_ids = refusing_hosts(query, table);
     let refusing: Vec<&HostView> = hosts.iter().copied().filter(|host| refusing_ids.contains(&host.id)).collect();
     if !refusing.is_empty() {
@@ -119,21 +151,6 @@ pub(super) fn warn_if_logins_fail(hosts: &[&HostView], query: &HostQuery, table:
             list_names(&refusing)
         ));
     }
-}
-
-/// Open MPI keeps its session files in `/tmp`, and its errors do not name a full one as the cause.
-pub(super) fn warn_if_tmp_is_full(hosts: &[&HostView], console: &Console) {
-    let full: Vec<&HostView> = hosts.iter().copied().filter(|host| has_full_tmp(host)).collect();
-    if !full.is_empty() {
-        console.warn(format_args!(
-            "/tmp has almost no free space on {}, so the job may fail to start; omit such hosts with --exclude",
-            list_names(&full)
-        ));
-    }
-}
-
-fn has_full_tmp(host: &HostView) -> bool {
-    free_bytes_in_dir(host, TMP_DIR_NAME).is_some_and(|free| free < TMP_FREE_BYTES_MIN)
 }
 
 /// Names the hosts on which the requested slots exceed the idle CPUs. Pending work may never start, so it does not count.

@@ -31,7 +31,7 @@ use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::plain_logins::PlainLogins;
 use crate::model::HostView;
 use crate::os::fs::atomic_file;
-use crate::scheduler::placement::{HostSlots, Policy, SlotAssignment, SlotRequest, SlotsPerHost};
+use crate::scheduler::placement::{HostSlots, Policy, Ranking, SlotAssignment, SlotRequest, SlotsPerHost};
 use args::{MpigenArgs, SlotsArg};
 use choice::Job;
 
@@ -160,16 +160,23 @@ fn choose_hosts<'a>(
     }
 
     query.check_enough_hosts(&ranking, host_table, job.host_count())?;
-    if let Some(failure) = shortfall_error(&slots_by_host, missing_count, job.request) {
-        if query.is_strict() {
-            return Err(failure);
+    if missing_count > 0 {
+        let shortfall = describe_shortfall(&slots_by_host, missing_count, job.request);
+        let message = shortfall + &describe_omissions(job, &ranking, host_table);
+        if args.exact && job.format.traits().has_slots {
+            return Err(Failure::new(Exit::Partial, message, "lower -n, or wait for more hosts with --wait"));
         }
-        console.warn(&failure.message);
+        if query.is_strict() {
+            return Err(Failure::new(Exit::Partial, message, "omit --strict to write the available hosts"));
+        }
+        console.warn(message);
     }
 
     let rows: Vec<&HostView> = slots_by_host.iter().map(|host_slots| host_slots.host).collect();
     choice::warn_if_logins_fail(&rows, query, host_table, console);
-    choice::warn_if_tmp_is_full(&rows, console);
+    if let Some(hosts) = job.describe_obstacles(&rows, host_table) {
+        console.warn(format_args!("no host is usable, so the job will probably fail on {hosts}"));
+    }
 
     if args.verbose {
         let fields = table::columns_to_show(&[], host_naming(args), &host_table.hosts);
@@ -286,19 +293,21 @@ fn list_names(hosts: &[&HostView]) -> String {
     names.join(", ") + &suffix
 }
 
-fn shortfall_error(slots_by_host: &[HostSlots<'_>], missing_count: u32, request: SlotRequest) -> Option<Failure> {
-    if missing_count == 0 {
-        return None;
-    }
-
+fn describe_shortfall(slots_by_host: &[HostSlots<'_>], missing_count: u32, request: SlotRequest) -> String {
     let (available, requested, unit) = match request {
         SlotRequest::Hosts(count) => (slots_by_host.len() as u64, count as u64, "hosts"),
         SlotRequest::Cpus(count) | SlotRequest::CpusExactly(count) => {
             (u64::from(count - missing_count), u64::from(count), "CPUs")
         }
     };
-    let message = format!("only {available} of {requested} {unit} are available");
-    Some(Failure::new(Exit::Partial, message, "omit --strict to write the available hosts"))
+    format!("only {available} of {requested} {unit} are available")
+}
+
+/// A clause that names the hosts which were excluded only because the launcher cannot use them.
+fn describe_omissions(job: &Job, ranking: &Ranking<'_>, table: &HostTable) -> String {
+    let unusable = ranking.excluded.iter().filter(|(_, reason)| choice::OBSTACLES.contains(reason));
+    let hosts: Vec<&HostView> = unusable.map(|(host, _)| *host).collect();
+    job.describe_obstacles(&hosts, table).map_or_else(String::new, |hosts| format!("; omitted {hosts}"))
 }
 
 fn failure_from_write_error(path: &Path, error: &io::Error) -> Failure {

@@ -358,7 +358,7 @@ mod tests {
                 free_bytes: free_gib << 30,
                 used_bytes: used_gib << 30,
                 used_percent: (100 * used_gib / (used_gib + free_gib)) as u8,
-                used_inodes_percent: 0,
+                ..DiskUsage::default()
             },
         });
         Symptoms { local_disks: disks.collect::<Vec<_>>().into(), ..Symptoms::default() }
@@ -429,7 +429,7 @@ mod tests {
         facts.load.load1_hundredths = Some(900);
         add_fact_program_error("licences: timed out", &mut facts);
         let disk = |used_percent, used_inodes_percent| {
-            Some(DiskUsage { free_bytes: 1 << 30, used_bytes: 0, used_percent, used_inodes_percent })
+            Some(DiskUsage { free_bytes: 1 << 30, used_percent, used_inodes_percent, ..DiskUsage::default() })
         };
         let symptoms = Symptoms {
             pressure: Pressure { cpu: 0, memory: 30, io: 60 },

@@ -217,8 +217,10 @@ pub enum ExclusionReason {
     NoPublishableAddress,
     /// `dns-update` only: it is neither in an allowed network nor in one of this host's.
     OtherNetwork,
-    /// `dns-update` only: its sshd is down, and that of another host works.
+    /// `dns-update` and `mpigen` only: its sshd is down.
     SshdDown,
+    /// `mpigen` only: Open MPI cannot create its files in `/tmp`.
+    TmpFull,
     /// `ssh` only: its name does not match `[ssh] names`.
     UntrustedName,
     /// `--wait`: other requests are ahead in the queue.
@@ -249,6 +251,7 @@ impl ExclusionReason {
             Self::NoPublishableAddress => "without an address to publish",
             Self::OtherNetwork => "in other networks",
             Self::SshdDown => "without sshd",
+            Self::TmpFull => "with a full /tmp",
             Self::UntrustedName => "not in [ssh] names",
             Self::QueuedBehindOthers => "not reserved for this request",
         }
@@ -280,6 +283,7 @@ impl fmt::Display for ExclusionReason {
             Self::NoPublishableAddress => "none of its addresses can be published",
             Self::OtherNetwork => "its address is outside valid_ips and this host's networks (see --only-network)",
             Self::SshdDown => "its sshd is down",
+            Self::TmpFull => "its /tmp is full",
             Self::UntrustedName => "its name does not match [ssh] names",
             Self::QueuedBehindOthers => "not needed, or reserved for an earlier request",
         };

@@ -116,7 +116,7 @@ fn lone_collector_is_told_to_join() {
 }
 
 #[test]
-fn full_tmp_of_chosen_host_is_reported() {
+fn open_mpi_omits_host_with_full_tmp() {
     // node1 does not report its space.
     let mut hosts = lab();
     for (host, free_mib) in hosts[1..].iter_mut().zip([10, 9]) {
@@ -127,12 +127,21 @@ fn full_tmp_of_chosen_host_is_reported() {
     let daemon = FakeDaemon::with_hosts(hosts);
 
     let outcome = run_against(&daemon, "mpigen -n 3 -").expect_success();
-    assert_eq!(outcome.stdout, with_addresses("node1\nnode2\nnode3\n"));
-    assert!(
-        outcome.stderr.contains("no free space on node3, so") && outcome.stderr.contains("--exclude"),
-        "{outcome:?}"
-    );
+    assert_eq!(outcome.stdout, with_addresses("node1\nnode2\n"));
+    assert!(outcome.stderr.contains("omitted node3 (with a full /tmp)"), "{outcome:?}");
     assert!(!run_against(&daemon, "mpigen -n 2 -").expect_success().stderr.contains("/tmp"));
+    assert_eq!(run_against(&daemon, "mpigen -n 3 --strict -").code, Some(5));
+
+    let mpich = run_against(&daemon, "mpigen -n 3 --format mpich -").expect_success();
+    assert!(mpich.stdout.lines().count() == 3 && !mpich.stderr.contains("/tmp"), "{mpich:?}");
+    let last = run_against(&daemon, "mpigen --exclude node1,node2 -").expect_success();
+    assert!(last.stdout == with_addresses("node3\n") && last.stderr.contains("/tmp"), "{last:?}");
+}
+
+#[test]
+fn exact_total_fails_without_enough_cores() {
+    let outcome = run_against(&FakeDaemon::with_hosts(lab()), "mpigen -n 640 -s cores -x --exact -");
+    check_failure(&outcome, 5, "of 640 CPUs are available", "lower -n");
 }
 
 #[test]

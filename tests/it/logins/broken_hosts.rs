@@ -38,13 +38,42 @@ fn host_without_sshd_ranks_last() {
     assert_eq!(ranking.best(2), [&hosts[1], &hosts[0]]);
 }
 
+/// The hosts of [`lab`], as a collector sees them.
+fn remote_lab() -> FakeDaemon {
+    FakeDaemon::with_hosts([vec![HostView { collector: true, ..host("node9") }], lab()].concat())
+}
+
 #[test]
-fn host_file_uses_host_without_sshd_last() {
-    let (daemon, broken) = (FakeDaemon::with_hosts(lab()), lab()[0].address.to_string());
+fn host_file_omits_host_without_sshd() {
+    let daemon = remote_lab();
+    let working = format!("{}\n", lab()[1].address);
+
     let enough = run_against(&daemon, "mpigen -I -n 1 -").expect_success();
-    assert!(!enough.stdout.contains(&broken) && !enough.stderr.contains("sshd"), "{enough:?}");
-    let too_few = run_against(&daemon, "mpigen -I -n 2 -");
-    assert!(too_few.stdout.contains(&broken) && too_few.stderr.contains("sshd is down on node1"), "{too_few:?}");
+    assert!(enough.stdout == working && !enough.stderr.contains("sshd"), "{enough:?}");
+    let too_few = run_against(&daemon, "mpigen -I -n 20 -").expect_success();
+    assert!(too_few.stdout == working && too_few.stderr.contains("omitted node1 (without sshd)"), "{too_few:?}");
+    assert_eq!(run_against(&daemon, "mpigen -I -n 2 --strict -").code, Some(5));
+}
+
+#[test]
+fn host_file_keeps_last_host_without_sshd() {
+    let daemon = remote_lab();
+
+    let outcome = run_against(&daemon, "mpigen -I --exclude node2 -").expect_success();
+    assert!(outcome.stdout.trim() == lab()[0].address.to_string() && outcome.stderr.contains("sshd"), "{outcome:?}");
+    assert_eq!(run_against(&daemon, "mpigen -I --exclude node2 --strict -").code, Some(4));
+}
+
+#[test]
+fn slurm_host_file_needs_no_sshd() {
+    let outcome = run_against(&remote_lab(), "mpigen -n 2 -s 1 --strict --format slurm -").expect_success();
+    assert_eq!(outcome.stdout, "node2\nnode1\n");
+}
+
+#[test]
+fn host_file_keeps_this_host_without_sshd() {
+    let outcome = run_against(&FakeDaemon::with_hosts(lab()), "mpigen -I -n 2 --strict -").expect_success();
+    assert_eq!(outcome.stdout.lines().count(), 2);
 }
 
 #[test]

@@ -255,7 +255,8 @@ impl Host {
             host.mount(dir, description);
             let free_bytes = free_mib << 20;
             let used_bytes = free_bytes * u64::from(used_percent) / u64::from(100 - used_percent).max(1);
-            let usage = DiskUsage { free_bytes, used_bytes, used_percent, used_inodes_percent: 10 };
+            let usage =
+                DiskUsage { free_bytes, used_bytes, used_percent, used_inodes_percent: 10, is_out_of_inodes: false };
             host.disks.insert(host.files.path(dir), usage);
         }
         host
