@@ -23,7 +23,7 @@ fn run_job(host: &Host, ssh_option: &str) {
 
 #[test]
 fn released_accepted_logins_are_kept() {
-    for release in fixture::releases_with_accepted_logins() {
+    for release in fixture::releases_since("66d9daf4") {
         let old = fixture::read(&release.join(FIXTURE));
         let host = start();
         host.write(&accepted_logins_path(), &old);

@@ -17,7 +17,7 @@ pub fn print(table: Vec<u8>) -> String {
 
 #[test]
 fn released_activity_prints_same_values() {
-    for release in fixture::releases_with_retries() {
+    for release in fixture::compatible_releases() {
         let new = print(from_hex(&fixture::read(&release.join("activity-table.hex"))));
         let old = fixture::read(&release.join("activity.json"));
         assert!(fixture::json_extends(&new, &old), "{old} became {new}");

@@ -11,62 +11,27 @@ const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat/fixtures")
 
 /// The releases that have a directory of fixtures, oldest first.
 const RELEASES: &[&str] = &[
-    "11a464b", "3373d26", "9c0b05fd", "061e0e00", "3ec7c9e7", "c744625e", "c542d0c5", "2ff35741", "66d9daf4",
-    "3596dc41", "35a56bf9",
+    "e0050a6", "11a464b", "3373d26", "9c0b05fd", "061e0e00", "3ec7c9e7", "c744625e", "c542d0c5", "2ff35741",
+    "66d9daf4", "3596dc41", "35a56bf9", "9469f4a2",
 ];
+
+/// The oldest release that must work beside this version. Earlier ones have only the fixtures of their stored files.
+const OLDEST_COMPATIBLE_RELEASE: &str = "9469f4a2";
 
 pub fn directory(release: &str) -> PathBuf {
     Path::new(ROOT).join(release)
 }
 
-/// The releases from this position on. Without the feature `full-tests`, only the latest is checked.
-fn releases_from(index: usize) -> impl Iterator<Item = PathBuf> {
-    let first = if cfg!(feature = "full-tests") { index } else { RELEASES.len() - 1 };
-    RELEASES[first..].iter().copied().map(directory)
+/// The directories of `first` and all later releases. Without the feature `full-tests`, only the latest is checked.
+pub fn releases_since(first: &str) -> impl Iterator<Item = PathBuf> {
+    let position = RELEASES.iter().position(|release| *release == first).expect(first);
+    let start = if cfg!(feature = "full-tests") { position } else { RELEASES.len() - 1 };
+    RELEASES[start..].iter().copied().map(directory)
 }
 
-pub fn releases() -> impl Iterator<Item = PathBuf> {
-    releases_from(0)
-}
-
-/// The releases from 3373d26 on, which added jobs, held reservations, GPU details, sticky hosts and Dask support.
-pub fn releases_with_jobs() -> impl Iterator<Item = PathBuf> {
-    releases_from(1)
-}
-
-/// The releases from 9c0b05fd on, which added detached jobs, the job list, GPU locks and shared private networks.
-pub fn releases_with_queue() -> impl Iterator<Item = PathBuf> {
-    releases_from(2)
-}
-
-/// The releases from 061e0e00 on, which added `rerun`, cancellation lists, and the submitit and Hydra plugins.
-pub fn releases_with_sweeps() -> impl Iterator<Item = PathBuf> {
-    releases_from(3)
-}
-
-/// The releases from 3ec7c9e7 on, which added retries, a month of history and the list of recent logins.
-pub fn releases_with_retries() -> impl Iterator<Item = PathBuf> {
-    releases_from(4)
-}
-
-/// The releases from c744625e on, which added the history's journal, CPU models and the summary of placements.
-pub fn releases_with_journal() -> impl Iterator<Item = PathBuf> {
-    releases_from(5)
-}
-
-/// The releases from c542d0c5 on, which added disk use, shared accounts and the run queue's peak.
-pub fn releases_with_occupancy() -> impl Iterator<Item = PathBuf> {
-    releases_from(6)
-}
-
-/// The releases from 66d9daf4 on, which added a queue's list of accepted logins.
-pub fn releases_with_accepted_logins() -> impl Iterator<Item = PathBuf> {
-    releases_from(8)
-}
-
-/// The releases from 3596dc41 on, which added the remembered answers of the name service.
-pub fn releases_with_known_names() -> impl Iterator<Item = PathBuf> {
-    releases_from(9)
+/// The directories of the releases whose traffic and output are recorded.
+pub fn compatible_releases() -> impl Iterator<Item = PathBuf> {
+    releases_since(OLDEST_COMPATIBLE_RELEASE)
 }
 
 pub fn read(path: &Path) -> String {

@@ -14,7 +14,7 @@ use std::time::Duration;
 use ciborium::Value;
 use peermon::wire::client::{decode_reply, decode_request, encode_reply, encode_request};
 
-use crate::command::{Outcome, run_against};
+use crate::command::run_against;
 use crate::fake_daemon::{Behavior, FakeDaemon};
 use crate::fixture::{self, cbor, extends, from_hex, read_frame, to_frame, to_hex};
 use crate::host;
@@ -104,7 +104,7 @@ pub fn send(socket: &Path, request: &[u8]) -> Vec<u8> {
 
 #[test]
 fn frames_keep_all_fields_of_past_versions() {
-    for Exchange { command, request, reply } in fixture::releases().flat_map(|release| exchanges(&release)) {
+    for Exchange { command, request, reply } in fixture::compatible_releases().flat_map(|release| exchanges(&release)) {
         let new_request = encode_request(&decode_request(&request[4..]).expect(&command));
         let new_reply = encode_reply(&decode_reply(&reply[4..]).expect(&command));
         for (new, old) in [(cbor(&new_request), cbor(&request)), (cbor(&new_reply), cbor(&reply))] {
@@ -116,7 +116,7 @@ fn frames_keep_all_fields_of_past_versions() {
 #[test]
 fn daemon_serves_requests_of_past_versions() {
     let host = Host::running();
-    for Exchange { command, request, reply } in fixture::releases().flat_map(|release| exchanges(&release)) {
+    for Exchange { command, request, reply } in fixture::compatible_releases().flat_map(|release| exchanges(&release)) {
         // Whether the rate limit refuses a request depends on timing.
         if frame_type(&reply) == REFUSED {
             continue;
@@ -132,7 +132,7 @@ fn daemon_serves_requests_of_past_versions() {
 
 #[test]
 fn past_version_clients_can_reserve_and_free_gpus() {
-    for release in fixture::releases_with_jobs() {
+    for release in fixture::compatible_releases() {
         let host = Host::running();
         let exchanges = exchanges(&release);
         // The status and the GPUs. The last field is an idle time.
@@ -155,7 +155,7 @@ fn past_version_clients_can_reserve_and_free_gpus() {
 
 #[test]
 fn daemon_notifies_subscribers_of_past_versions() {
-    for release in fixture::releases_with_jobs() {
+    for release in fixture::compatible_releases() {
         let host = Host::running();
         let exchanges = exchanges(&release);
         let first = |wanted| exchanges.iter().find(|exchange| frame_type(&exchange.request) == wanted).unwrap();
@@ -177,7 +177,7 @@ fn daemon_notifies_subscribers_of_past_versions() {
 
 #[test]
 fn replies_of_past_versions_print_same_values() {
-    for release in fixture::releases() {
+    for release in fixture::compatible_releases() {
         for (command, file) in PRINTED {
             let exchange = exchanges(&release).into_iter().find(|exchange| exchange.command == *command).unwrap();
             let new = run_against(&FakeDaemon::with_behavior(Behavior::Bytes(exchange.reply)), command);
@@ -189,18 +189,10 @@ fn replies_of_past_versions_print_same_values() {
 }
 
 #[test]
-fn client_recognises_unknown_request_error_replies() {
-    let host = Host::running();
-    let released = fixture::releases().map(|release| from_hex(&fixture::read(&release.join("unknown-request.hex"))));
-    for refusal in released.chain([send(&host.socket(), UNKNOWN_REQUEST)]) {
-        let host = Host::running();
-        host::install_recording_ssh(&host, "");
-        let text = format!("{:?}", cbor(&refusal));
-        proxy(&host, move |request| is_hold(request).then(|| refusal.clone()));
-        let mut job = host.job_command("run --no-probe --gpu 1 -- printenv CUDA_VISIBLE_DEVICES");
-        let outcome = Outcome::from(job.env("PEERMON_CLIENT_PORT", PROXY_PORT).output().unwrap());
-        assert_eq!((outcome.code, outcome.stdout.as_str()), (Some(0), "0\n"), "{text}: {outcome:?}");
-        assert!(outcome.stderr.contains("older daemon"), "{text}: {outcome:?}");
+fn unknown_request_gets_released_refusal() {
+    let refusal = send(&Host::running().socket(), UNKNOWN_REQUEST);
+    for release in fixture::compatible_releases() {
+        assert_eq!(cbor(&refusal), cbor(&from_hex(&fixture::read(&release.join("unknown-request.hex")))));
     }
 }
 
@@ -213,7 +205,7 @@ fn print_job_list(reply: Vec<u8>) -> String {
 
 #[test]
 fn released_job_list_prints_same_values() {
-    for release in fixture::releases_with_queue() {
+    for release in fixture::compatible_releases() {
         let reply = from_hex(&fixture::read(&release.join("job-list.hex")));
         let encoded = encode_reply(&decode_reply(&reply[4..]).unwrap());
         assert!(extends(&cbor(&encoded), &cbor(&reply)), "{:?}", cbor(&encoded));

@@ -52,7 +52,7 @@ fn encodings(host: &Host) -> Result<Vec<String>, String> {
 #[test]
 fn daemon_encodes_gpu_facts_like_past_versions() {
     let (_job, host) = start();
-    for release in fixture::releases_with_jobs() {
+    for release in fixture::compatible_releases() {
         let old = fixture::read(&release.join("gpu-facts.txt"));
         eventually(|| {
             let new = encodings(&host)?;
@@ -63,7 +63,7 @@ fn daemon_encodes_gpu_facts_like_past_versions() {
 
 #[test]
 fn client_decodes_gpu_facts_of_past_versions() {
-    for release in fixture::releases_with_jobs() {
+    for release in fixture::compatible_releases() {
         let table = from_hex(&fixture::read(&release.join("gpu-table.hex")));
         let new = run_against(&FakeDaemon::with_behavior(Behavior::Bytes(table)), "gpus --json");
         assert_eq!(new.code, Some(0), "{new:?}");

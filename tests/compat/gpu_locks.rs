@@ -48,7 +48,7 @@ fn exercise_locks() -> String {
 
 #[test]
 fn gpu_locks_keep_their_names() {
-    for release in fixture::releases_with_queue() {
+    for release in fixture::compatible_releases() {
         for line in fixture::read(&release.join("gpu-locks.txt")).lines() {
             let (proc_root, name) = line.split_once('\t').unwrap();
             assert!(KINDS.iter().any(|kind| lock_name(proc_root, kind) == name), "{line}");

@@ -161,7 +161,7 @@ pub fn check_listing(host: &Host, old_jobs: &[Json]) {
 
 #[test]
 fn released_records_keep_their_results() {
-    for release in fixture::releases_with_queue() {
+    for release in fixture::releases_since("9c0b05fd") {
         let host = start();
         let old_jobs = install(&release, &host, "");
         check_listing(&host, &old_jobs);
@@ -176,7 +176,7 @@ fn released_records_keep_their_results() {
 
 #[test]
 fn released_queue_file_runs() {
-    for release in fixture::releases_with_queue() {
+    for release in fixture::releases_since("9c0b05fd") {
         for suffix in ["", ".stalled"] {
             let host = start();
             install(&release, &host, suffix);

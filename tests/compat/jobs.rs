@@ -98,7 +98,7 @@ struct Recording {
 
 fn recordings() -> Vec<(Scenario, Recording, String)> {
     let mut recordings = Vec::new();
-    for release in fixture::releases_with_jobs() {
+    for release in fixture::compatible_releases() {
         let text = fixture::read(&release.join("jobs.txt"));
         let fields: Vec<Vec<&str>> = text.lines().map(|line| line.splitn(3, '\t').collect()).collect();
         for lines in fields.chunks(4) {
@@ -338,7 +338,7 @@ fn job_client_works_with_supervisors_of_past_versions() {
 #[test]
 fn hold_command_lists_all_past_protocol_versions() {
     let current = host::stopped().stdout("hold protocol");
-    for release in fixture::releases_with_jobs() {
+    for release in fixture::compatible_releases() {
         for version in fixture::read(&release.join("hold-protocol.txt")).split_whitespace() {
             assert!(current.contains(version), "{version} is not in {current}");
         }
@@ -366,14 +366,14 @@ fn job_launch_arguments_match_past_versions() {
         vec![lines[..TICKET].join(" ").into(), ticket, lines[TICKET + 1].into(), (lines.len() as u64).into()]
     };
     let new = parse(&shell_arguments());
-    for release in fixture::releases_with_jobs() {
+    for release in fixture::compatible_releases() {
         compare(&new, &parse(&fixture::read(&release.join("hold-shell.txt")))).unwrap();
     }
 }
 
 #[test]
 fn hold_command_accepts_job_arguments_of_past_versions() {
-    for release in fixture::releases_with_jobs() {
+    for release in fixture::compatible_releases() {
         let host = start_host(&SCENARIOS[1], "");
         let text = fixture::read(&release.join("hold-shell.txt"));
         let mut arguments: Vec<String> = text.lines().map(str::to_owned).collect();

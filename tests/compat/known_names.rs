@@ -26,7 +26,7 @@ fn read_known_names(host: &Host) -> Value {
 
 #[test]
 fn released_known_names_are_kept() {
-    for release in fixture::releases_with_known_names() {
+    for release in fixture::releases_since("3596dc41") {
         let mut old: Value = serde_json::from_str(&fixture::read(&release.join(FIXTURE))).unwrap();
         // Another account name makes the job write the file again, without anything that it failed to read.
         old["account"] = "former-name".into();

@@ -4,7 +4,6 @@
 
 mod accepted_logins;
 mod activity_facts;
-mod first_release;
 mod fixture;
 mod flags;
 mod frames;
@@ -46,20 +45,20 @@ fn python_program_for_past_versions_still_runs() {
 
 #[test]
 fn dask_api_of_past_versions_still_exists() {
-    check_python_api("dask_api.py", "dask-api.txt", fixture::releases_with_jobs());
+    check_python_api("dask_api.py", "dask-api.txt");
 }
 
 #[test]
 fn released_plugin_api_still_exists() {
-    check_python_api("plugin_api.py", "plugin-api.txt", fixture::releases_with_sweeps());
+    check_python_api("plugin_api.py", "plugin-api.txt");
 }
 
 /// Checks that `script` still prints every line of each release's fixture.
-fn check_python_api(script: &str, fixture_name: &str, releases: impl Iterator<Item = PathBuf>) {
+fn check_python_api(script: &str, fixture_name: &str) {
     let script = format!("{}/tests/compat/{script}", env!("CARGO_MANIFEST_DIR"));
     let Some(outcome) = support::python::run_python(&command::Sandbox::new(), &[&script], &[]) else { return };
     assert_eq!(outcome.code, Some(0), "{}", outcome.stderr);
-    for release in releases {
+    for release in fixture::compatible_releases() {
         let old = fixture::read(&release.join(fixture_name));
         let missing: Vec<&str> = old.lines().filter(|line| !outcome.stdout.lines().any(|new| new == *line)).collect();
         assert!(missing.is_empty(), "released, but now missing: {missing:?}");
@@ -82,6 +81,7 @@ recorders! {
     record_client_frames: frames::record,
     record_unknown_request_refusal: frames::record_refusal,
     record_stored_files: stored_files::record,
+    record_host_lists: stored_files::record_host_lists,
     record_job_channel: jobs::record,
     record_gpu_facts: gpu_facts::record,
     record_gpu_locks: gpu_locks::record,

@@ -21,7 +21,7 @@ fn only_host(table: &[u8]) -> HostView {
 
 #[test]
 fn released_occupancy_keeps_its_meaning() {
-    for release in fixture::releases_with_occupancy() {
+    for release in fixture::compatible_releases() {
         let table = from_hex(&fixture::read(&release.join("occupancy-table.hex")));
         let host = only_host(&table);
         assert_eq!(UserPresence::people(&host), Some(LOGINS));

@@ -31,7 +31,7 @@ fn summary_in(table: &[u8]) -> Option<(NodeId, PlacementSummary)> {
 
 #[test]
 fn released_hardware_prints_same_values() {
-    for release in fixture::releases_with_journal() {
+    for release in fixture::compatible_releases() {
         let new = print(read_table(&release));
         let old = fixture::read(&release.join("placement.json"));
         assert!(fixture::json_extends(&new, &old), "{old} became {new}");
@@ -40,7 +40,7 @@ fn released_hardware_prints_same_values() {
 
 #[test]
 fn released_summary_matches_its_host() {
-    for release in fixture::releases_with_journal() {
+    for release in fixture::compatible_releases() {
         let (id, summary) = summary_in(&read_table(&release)).unwrap();
 
         assert_eq!(summary.jobs_on(id), Some(SLOTS));

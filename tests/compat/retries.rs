@@ -14,7 +14,7 @@ use crate::support::wait::{ensure, eventually};
 
 #[test]
 fn released_attempt_is_retried() {
-    for release in fixture::releases_with_retries() {
+    for release in fixture::releases_since("3ec7c9e7") {
         let host = start();
         host.write("project/first", "");
         host.write("project/proceed", "");

@@ -63,7 +63,7 @@ fn observe(host: &Host, options: &str) -> [String; 4] {
 
 fn recorded() -> Vec<Vec<String>> {
     let read = |release: PathBuf| fixture::read(&release.join("sticky-hosts.txt"));
-    let text: String = fixture::releases_with_jobs().map(read).collect();
+    let text: String = fixture::releases_since("3373d26").map(read).collect();
     text.lines().map(|line| line.split('\t').map(str::to_owned).collect()).collect()
 }
 

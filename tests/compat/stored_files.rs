@@ -1,10 +1,11 @@
-//! Files written by a release: settings, cluster key, drain, history and the state of `peermon net`.
+//! Files written by a release: settings, cluster key, host lists, drain, history and the state of `peermon net`.
 
 use std::fs;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
-use peermon::config::Environment;
+use peermon::client::Port;
+use peermon::config::{AllowedFileTypes, Environment, seeds, valid_ips};
 use serde_json::{Value, json};
 
 use crate::command::Outcome;
@@ -19,6 +20,8 @@ type StoredFile = (&'static str, &'static str);
 
 const SETTINGS: StoredFile = ("peermon.toml", ".config/peermon/peermon.toml");
 const KEY: StoredFile = ("test-key.txt", ".config/peermon/gossip.key");
+const SEEDS: StoredFile = ("machines.txt", ".config/peermon/machines.txt");
+const VALID_IPS: StoredFile = ("valid_ips.txt", ".config/peermon/valid_ips.txt");
 const DRAIN: StoredFile = ("drain.json", "STATE/28883.drained");
 const HISTORY: StoredFile = ("history.cbor", "STATE/28883.history");
 const RECENT_LOGINS: StoredFile = ("recent-logins.txt", ".local/state/peermon/recent-logins");
@@ -62,7 +65,7 @@ fn host_with(release: &Path, files: &[StoredFile]) -> Host {
 
 #[test]
 fn settings_of_past_versions_load() {
-    for release in fixture::releases() {
+    for release in fixture::releases_since("e0050a6") {
         let host = host_with(&release, &[SETTINGS]);
         host.stdout("settings check --user");
         for line in fixture::read(&release.join("settings.txt")).lines() {
@@ -73,11 +76,34 @@ fn settings_of_past_versions_load() {
 }
 
 #[test]
-fn key_and_drain_files_of_past_versions_load() {
-    for release in fixture::releases() {
-        let mut host = host_with(&release, &[KEY, DRAIN]);
+fn released_key_loads() {
+    for release in fixture::releases_since("e0050a6") {
+        let mut host = host_with(&release, &[KEY]);
         host.start("node1");
         host.wait_for("query --status --json", r#""keyed":true"#);
+    }
+}
+
+#[test]
+fn released_host_lists_load() {
+    for release in fixture::compatible_releases().chain([fixture::directory("e0050a6")]) {
+        let (seeds, warnings) = seeds::read(&release.join(SEEDS.0), AllowedFileTypes::Any, Port::GOSSIP).unwrap();
+        let seeds: Vec<String> = seeds.iter().map(ToString::to_string).collect();
+        assert_eq!(seeds, ["192.0.2.2:1300", "192.0.2.3:1288"]);
+        assert_eq!(warnings, []);
+
+        let (networks, warnings) = valid_ips::read(&release.join(VALID_IPS.0), AllowedFileTypes::Any).unwrap();
+        assert!(networks.accepts([192, 0, 2, 7].into()) && networks.accepts([10, 1, 2, 3].into()));
+        assert!(!networks.accepts([192, 0, 3, 7].into()));
+        assert_eq!(warnings, []);
+    }
+}
+
+#[test]
+fn released_drain_loads() {
+    for release in fixture::releases_since("11a464b") {
+        let mut host = host_with(&release, &[DRAIN]);
+        host.start("node1");
         host.wait_for("query --all --output csv --fields drained,drained_by,drain_reason", "true,root,maintenance");
     }
 }
@@ -103,7 +129,7 @@ fn start_with_history(path: &Path) -> Host {
 
 #[test]
 fn history_files_of_past_versions_load() {
-    for release in fixture::releases() {
+    for release in fixture::releases_since("11a464b") {
         let host = start_with_history(&release.join(HISTORY.0));
 
         let old = history(&fixture::read(&release.join("history.json")), "recent");
@@ -128,7 +154,7 @@ const JOURNAL_COMMAND: &str = "history recorded --since 2d --json";
 
 #[test]
 fn released_journal_is_replayed() {
-    for release in fixture::releases_with_journal() {
+    for release in fixture::releases_since("c744625e") {
         let host = start_with_history(&release.join("journal.cbor"));
 
         let old = history(&fixture::read(&release.join("journal.json")), "day");
@@ -142,7 +168,7 @@ const MONTH_COMMAND: &str = "history node3 --since 41790m --until 1530m --json";
 
 #[test]
 fn released_month_loads() {
-    for release in fixture::releases_with_retries() {
+    for release in fixture::releases_since("3ec7c9e7") {
         let host = start_with_history(&release.join("month.cbor"));
 
         let old = history(&fixture::read(&release.join("month.json")), "day");
@@ -153,7 +179,7 @@ fn released_month_loads() {
 
 #[test]
 fn released_recent_logins_load() {
-    for release in fixture::releases_with_retries() {
+    for release in fixture::releases_since("3ec7c9e7") {
         let listed = host_with(&release, &[RECENT_LOGINS]).stdout("ssh --recent");
 
         let hosts: Vec<&str> = listed.lines().skip(1).filter_map(|line| line.split(' ').next()).collect();
@@ -173,7 +199,7 @@ fn history(output: &str, period: &str) -> String {
 
 #[test]
 fn network_state_of_past_versions_loads() {
-    for release in fixture::releases() {
+    for release in fixture::releases_since("e0050a6") {
         let host = host_with(&release, &[NETWORK]);
         assert_eq!(host.stdout("net hosts"), "192.0.2.1\n");
         with_ssh(&host, r#"echo "$@" >>"$HOME/ssh.log"; exit 255"#, "net status");
@@ -184,7 +210,7 @@ fn network_state_of_past_versions_loads() {
 
 #[test]
 fn shared_network_records_load() {
-    for release in fixture::releases_with_queue() {
+    for release in fixture::releases_since("9c0b05fd") {
         let host = host_with(&release, &[NETWORK, JOINED]);
         // A new ssh argument makes the command save what it has read.
         with_ssh(&host, "exit 255", "net up --ssh-arg=-4");
@@ -243,6 +269,17 @@ pub fn record(directory: &Path) {
     let socket = sockets.split_whitespace().find(|name| name.starts_with("@peermon/net/")).unwrap();
     host.stdout(&format!("settings set --user client.socket {socket}"));
     save(&host, JOINED);
+}
+
+/// peermon appends the seeds to their list. The prefixes are as an administrator writes them.
+pub fn record_host_lists(directory: &Path) {
+    let host = host::stopped();
+    host.write(VALID_IPS.1, "192.0.2\n10.0.0.0/8\n");
+    host.stdout("setup network --user --open -- 192.0.2.2:1300 192.0.2.3");
+
+    for (name, path) in [SEEDS, VALID_IPS] {
+        fs::write(directory.join(name), host.read(path)).unwrap();
+    }
 }
 
 /// Records the file that a crash would leave. Only its journal has the drain and the higher use of memory.

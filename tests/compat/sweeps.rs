@@ -10,7 +10,7 @@ use crate::job_records::{
 
 #[test]
 fn released_submission_is_rerun() {
-    for release in fixture::releases_with_sweeps() {
+    for release in fixture::releases_since("061e0e00") {
         let host = start();
         let old_jobs = install(&release.join("sweep"), &host, "");
         check_listing(&host, &old_jobs);
@@ -28,7 +28,7 @@ fn released_submission_is_rerun() {
 
 #[test]
 fn released_cancellation_list_is_applied() {
-    for release in fixture::releases_with_sweeps() {
+    for release in fixture::releases_since("061e0e00") {
         let host = start();
         install(&release.join("sweep"), &host, "");
 
