@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::find_daemon::DaemonLocator;
 use crate::launch::reserve::GrantedReservation;
 use crate::model::Claim;
-use crate::model::job::{HeldJob, JobId, JobRequest, Resources};
+use crate::model::job::{HeldJob, JobId, JobRequest, Resources, default_held_job};
 use crate::model::reservation::HoldReservationRequest;
 use crate::os::entropy;
 
@@ -34,18 +34,6 @@ pub(crate) struct ReservationTicket {
 
 fn job_of_older_caller() -> HeldJob {
     default_held_job(JobId::from_random(entropy::random_u64()))
-}
-
-/// A job on one host that has no name, amounts or time limit.
-pub(crate) fn default_held_job(id: JobId) -> HeldJob {
-    HeldJob {
-        id,
-        label: String::new(),
-        resources: Resources::default(),
-        hosts: 1,
-        time_limit_seconds: None,
-        leader_pid: 0,
-    }
 }
 
 /// The job that `request` describes, without its amounts.

@@ -288,6 +288,18 @@ pub struct HeldJob {
     pub leader_pid: u32,
 }
 
+/// A job on one host that has no name, amounts or time limit.
+pub(crate) fn default_held_job(id: JobId) -> HeldJob {
+    HeldJob {
+        id,
+        label: String::new(),
+        resources: Resources::default(),
+        hosts: 1,
+        time_limit_seconds: None,
+        leader_pid: 0,
+    }
+}
+
 /// A row of the job list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobSummary {

@@ -10,8 +10,9 @@ use crate::cluster::gossip::NodeInput;
 use crate::cluster::membership::Membership;
 use crate::facts::{Drain, HostFacts};
 use crate::model::{
-    BackfillMessage, Claim, ClaimAnswer, Destination, Label, Message, NetworkList, NodeId, OptionalFacts, Timestamp,
+    BackfillMessage, ClaimAnswer, Destination, Label, Message, NetworkList, NodeId, OptionalFacts, Timestamp,
 };
+use crate::scheduler::reservation::forwarder::OutgoingClaim;
 
 use super::fleet::{Fleet, address_of};
 use super::host::{PowerState, SimHost};
@@ -301,10 +302,9 @@ impl Fleet {
         self
     }
 
-    /// Sends a request for a reservation from a client on `host` to `target`. Returns the answer if one has arrived.
-    pub fn claim(&mut self, host: usize, target: usize, claim: Claim) -> Option<ClaimAnswer> {
-        let to = self.id(target);
-        self.hosts[host].claim(&mut self.world, to, claim)
+    /// Sends a request for a reservation from a client on `host`. Returns the answer if one has arrived.
+    pub fn claim(&mut self, host: usize, outgoing: &OutgoingClaim) -> Option<ClaimAnswer> {
+        self.hosts[host].claim(&mut self.world, outgoing)
     }
 
     /// Reloads the machine's labels, as on SIGHUP.

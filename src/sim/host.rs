@@ -17,9 +17,10 @@ use crate::cluster::membership::{
 use crate::cluster::session::{DATAGRAM_LEN_DEFAULT, DecryptedDatagram, Keyring};
 use crate::facts::{HostFacts, Load};
 use crate::model::{
-    Age, Aged, Body, Claim, ClaimAnswer, Destination, Endpoint, HostName, Label, Message, NetworkList, NodeId, Record,
+    Age, Aged, Body, ClaimAnswer, Destination, Endpoint, HostName, Label, Message, NetworkList, NodeId, Record,
     Timestamp, UnknownRecord, Version,
 };
+use crate::scheduler::reservation::forwarder::OutgoingClaim;
 
 use super::byzantine::RelayBehaviour;
 use super::world::{SimEvent, World};
@@ -237,9 +238,9 @@ impl SimHost {
     }
 
     /// Sends a local client's claim to another host.
-    pub fn claim(&mut self, world: &mut World, to: NodeId, claim: Claim) -> Option<ClaimAnswer> {
+    pub fn claim(&mut self, world: &mut World, outgoing: &OutgoingClaim) -> Option<ClaimAnswer> {
         let now = self.clock(world.now);
-        let answer = self.daemon.as_mut()?.claim(now, to, claim);
+        let answer = self.daemon.as_mut()?.claim(now, outgoing);
         self.step(world, NodeInput::Tick);
         answer
     }

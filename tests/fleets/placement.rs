@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use peermon::facts::{Gpu, Gpus, HealthCheckLevel, HealthCheckResult, HostFacts, PlacedJobs, may_drain_local_host};
+use peermon::model::job::{ClaimDetails, ClaimIntent, JobId};
+use peermon::model::reservation::RequestId;
 use peermon::model::{Claim, ClaimAnswer};
+use peermon::scheduler::reservation::forwarder::OutgoingClaim;
 use peermon::sim::Fleet;
 
 use crate::fleet_ext::FleetExt;
@@ -40,6 +43,29 @@ fn facts_with_gpus(count: usize, free: usize) -> HostFacts {
     facts
 }
 
+/// The claim of `host` for one GPU of host 0. Hosts 4 and 8 send no details.
+fn gpu_claim(fleet: &Fleet, host: usize) -> OutgoingClaim {
+    let request = RequestId { expects_holder: true, waiter: host as u32, attempt: 0 }.encode();
+    let details = ClaimDetails {
+        user: format!("user{host}"),
+        job: JobId::from_random(request),
+        cpus: 0,
+        memory_mib: 0,
+        min_free_memory_mib: 0,
+        hosts: 1,
+        time_limit_seconds: None,
+        submitted_unix_micros: 0,
+        turn_unix_seconds: 0,
+        followers: 0,
+        intent: ClaimIntent::default(),
+    };
+    OutgoingClaim {
+        host: fleet.id(0),
+        claim: Claim { request, fitting: 0b1111, count: 1, waits: false },
+        details: (!host.is_multiple_of(4)).then_some(details),
+    }
+}
+
 /// Hosts 1 to 9 each claim one GPU of host 0 at the same time. Returns the answers received within two seconds.
 fn claim_concurrently(fleet: &mut Fleet, free: usize, reversed: bool) -> Vec<Option<ClaimAnswer>> {
     fleet.broadcast_facts(0, facts_with_gpus(4, free)).run(seconds(1.0));
@@ -50,9 +76,9 @@ fn claim_concurrently(fleet: &mut Fleet, free: usize, reversed: bool) -> Vec<Opt
             claimants.reverse();
         }
         for host in claimants {
-            let claim = Claim { request: host as u64, fitting: 0b1111, count: 1, waits: false };
+            let claim = gpu_claim(fleet, host);
             if !matches!(answers[host], Some(ClaimAnswer::Given(_))) {
-                answers[host] = fleet.claim(host, 0, claim).or(answers[host]);
+                answers[host] = fleet.claim(host, &claim).or(answers[host]);
             }
         }
         fleet.run(seconds(0.02));

@@ -28,13 +28,13 @@ use crate::cluster::gossip::{Event, Identity, Node, NodeInput, NodeOutput, Setti
 use crate::cluster::session::{DecryptedDatagram, EncryptedDatagrams, Keyring, RejectReason, Session};
 use crate::facts::{self, GpuPublisher, GpuReservation, Gpus, HostFacts, QueueState};
 use crate::model::{
-    BackfillMessage, Body, Claim, ClaimAnswer, Destination, Family, HostView, Member, Message, NetworkList, NodeId,
-    Timestamp,
+    BackfillMessage, Body, ClaimAnswer, Destination, Family, HostView, Member, Message, NetworkList, NodeId, Timestamp,
 };
 
 use crate::model::job_list::JobListMessage;
 use crate::model::reservation::SubscriptionTopic;
 use crate::scheduler::reservation::endpoint::ReservationEndpoint;
+use crate::scheduler::reservation::forwarder::OutgoingClaim;
 use unsent::UnsentMessages;
 
 /// A datagram that was queued for longer is dropped: this process was stopped, and repair will fetch the contents
@@ -358,10 +358,12 @@ impl Membership {
         });
     }
 
-    /// Sends a reservation request to `host` and returns the answer, if one has arrived.
-    pub fn claim(&mut self, now: Timestamp, host: NodeId, claim: Claim) -> Option<ClaimAnswer> {
+    /// Sends a reservation request and returns the answer, if one has arrived.
+    pub fn claim(&mut self, now: Timestamp, outgoing: &OutgoingClaim) -> Option<ClaimAnswer> {
         let local_id = self.node.id();
-        self.update_reservations(now, |endpoint| endpoint.claim(now, local_id, host, claim, None))
+        let (answer, _) =
+            self.update_reservations(now, |endpoint| endpoint.forward_claim(now, local_id, outgoing, None))?;
+        Some(answer)
     }
 
     /// Changes the reservation state and queues the resulting messages.

@@ -8,11 +8,12 @@ use super::{execute, starts_command_or_shell};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::jobs::find_daemon::DaemonLocator;
-use crate::jobs::ticket::{ReservationTicket, default_held_job};
+use crate::jobs::ticket::ReservationTicket;
 use crate::launch::gpu_env::SelectedGpus;
 use crate::launch::launcher::{Destination, Launcher};
 use crate::launch::reserve::attempts::{Attempts, Connection};
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
+use crate::model::job::default_held_job;
 use crate::os::clock;
 
 /// Returns only on failure.

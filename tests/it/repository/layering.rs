@@ -54,7 +54,15 @@ const LAYERS: &[Layer] = &[
     (
         "sim",
         Kind::Pure,
-        &["model", "facts", "cluster::auth", "cluster::gossip", "cluster::session", "cluster::membership"],
+        &[
+            "model",
+            "facts",
+            "scheduler::reservation",
+            "cluster::auth",
+            "cluster::gossip",
+            "cluster::session",
+            "cluster::membership",
+        ],
     ),
     ("history", Kind::Pure, &["model", "model::cbor", "facts"]),
     (

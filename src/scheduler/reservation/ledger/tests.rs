@@ -9,7 +9,9 @@ use proptest::prelude::*;
 
 use super::request::User;
 use super::*;
-use crate::model::job::{AnswerDetails, ClaimDetails, ClaimIntent, HeldJob, JobId, Resources, WaitReason};
+use crate::model::job::{
+    AnswerDetails, ClaimDetails, ClaimIntent, HeldJob, JobId, Resources, WaitReason, default_held_job,
+};
 use crate::model::reservation::{HoldReservationAnswer, HoldReservationRequest, RETRY_SOON_BIT};
 use crate::model::{Claim, ClaimAnswer, NodeId};
 
@@ -22,13 +24,14 @@ fn at_seconds(seconds: u64) -> Timestamp {
     Timestamp::from_micros(1_000_000_000).after(Duration::from_secs(seconds))
 }
 
-/// The claim of an older client.
-fn claim(request: u64, count: u8) -> Claim {
+/// A claim that announces no holder.
+fn claim(waiter: u32, count: u8) -> Claim {
+    let request = RequestId { expects_holder: false, ..request_id(waiter) }.encode();
     Claim { request, fitting: 0xffff, count, waits: false }
 }
 
-fn queued_claim(request: u64, count: u8) -> Claim {
-    Claim { waits: true, ..claim(request, count) }
+fn queued_claim(waiter: u32, count: u8) -> Claim {
+    Claim { waits: true, ..claim(waiter, count) }
 }
 
 fn request_id(waiter: u32) -> RequestId {
@@ -36,7 +39,7 @@ fn request_id(waiter: u32) -> RequestId {
 }
 
 fn job_claim(waiter: u32) -> Claim {
-    queued_claim(request_id(waiter).encode(), 1)
+    Claim { request: request_id(waiter).encode(), ..queued_claim(waiter, 1) }
 }
 
 /// A long-running host with four GPUs.
@@ -48,9 +51,24 @@ fn ledger_with_free_gpus(free: u32) -> ReservationLedger {
 }
 
 impl ReservationLedger {
-    /// Answers on a fresh sample.
-    fn submit_claim(&mut self, second: u64, host: u64, claim: Claim) -> ClaimAnswer {
+    fn repeat_gpu_sample(&mut self, second: u64) {
         self.record_gpu_sample(at_seconds(second), (self.measured.installed_gpu_mask, self.measured.idle_gpu_mask));
+    }
+
+    /// Answers the claim of user `user{host}` on a fresh sample. All such claims have the same age, and those that wait
+    /// for several GPUs ask to have them set aside.
+    fn submit_claim(&mut self, second: u64, host: u64, claim: Claim) -> ClaimAnswer {
+        let mut details = job(&format!("user{host}"), u32::MAX, claim.count).details;
+        details.submitted_unix_micros *= 1_000_000;
+        details.intent.set_aside = claim.waits && claim.count > 1;
+
+        self.repeat_gpu_sample(second);
+        self.answer_detailed_claim(at_seconds(second), NodeId::from_u64(host), claim, &details).0
+    }
+
+    /// Answers a claim without details on a fresh sample.
+    fn submit_plain_claim(&mut self, second: u64, host: u64, claim: Claim) -> ClaimAnswer {
+        self.repeat_gpu_sample(second);
         self.answer_claim(at_seconds(second), NodeId::from_u64(host), claim)
     }
 
@@ -65,11 +83,16 @@ impl ReservationLedger {
             active_gpu_mask,
             age_seconds: 0,
         };
-        self.hold(at_seconds(second), hold, ReservationOwner { uid: 1000, pid: Some(waiter), name: None })
+        let owner = ReservationOwner { uid: 1000, pid: Some(waiter), name: None };
+        self.hold_job(at_seconds(second), hold, owner, held_job())
     }
 }
 
-/// A job whose claims have details. Its number gives its age, and is the process id of its holder.
+fn held_job() -> HeldJob {
+    default_held_job(JobId::from_random(1))
+}
+
+/// A job. Its number gives its age, and is the process id of its holder.
 #[derive(Clone)]
 struct TestJob {
     number: u32,
@@ -107,8 +130,7 @@ impl TestJob {
 
     /// Claims on a fresh GPU sample.
     fn ask(&self, ledger: &mut ReservationLedger, second: u64) -> (ClaimAnswer, AnswerDetails) {
-        ledger
-            .record_gpu_sample(at_seconds(second), (ledger.measured.installed_gpu_mask, ledger.measured.idle_gpu_mask));
+        ledger.repeat_gpu_sample(second);
         ledger.answer_detailed_claim(at_seconds(second), LOGIN_HOST, self.claim, &self.details)
     }
 
@@ -213,10 +235,10 @@ fn small_gpu_requests_do_not_overtake_a_large_one() {
 fn inactive_request_is_skipped_but_keeps_queue_position() {
     let mut ledger = ledger_with_jobs_on(0b1110);
     assert_eq!(ledger.submit_claim(0, 1, queued_claim(1, 3)), NotNow(0));
-    assert_eq!(ledger.submit_claim(11, 2, claim(2, 1)), Given(1));
-    assert_eq!(ledger.submit_claim(20, 2, queued_claim(3, 1)), NotNow(0));
-    assert_eq!(ledger.submit_claim(21, 1, queued_claim(1, 3)), NotNow(0));
-    assert_eq!(ledger.submit_claim(21, 2, queued_claim(3, 1)), NotNow(1));
+    assert_eq!(ledger.submit_claim(121, 2, claim(2, 1)), Given(1));
+    assert_eq!(ledger.submit_claim(130, 2, queued_claim(3, 1)), NotNow(0));
+    assert_eq!(ledger.submit_claim(131, 1, queued_claim(1, 3)), NotNow(0));
+    assert_eq!(ledger.submit_claim(131, 2, queued_claim(3, 1)), NotNow(1));
 }
 
 #[test]
@@ -266,7 +288,7 @@ fn job_with_expired_grant_gets_another_gpu_if_free() {
 fn no_gpu_is_granted_during_restart_grace_period() {
     let mut ledger = ReservationLedger::new(at_seconds(0));
     ledger.record_gpu_sample(at_seconds(0), (0b11, 0b11));
-    assert_eq!(ledger.submit_claim(0, 1, claim(1, 1)), NotNow(0));
+    assert_eq!(ledger.submit_plain_claim(0, 1, Claim { request: 1, ..claim(1, 1) }), NotNow(0));
     assert_eq!(ledger.submit_claim(0, 1, job_claim(2)), NotNow(RETRY_SOON_BIT));
     assert_eq!(ledger.attach_holder(1, 3, 0), HoldReservationAnswer::NotReady);
     assert_eq!(ledger.attach_holder(4, 1, 0b01), held(0b01));
@@ -276,7 +298,8 @@ fn no_gpu_is_granted_during_restart_grace_period() {
 #[test]
 fn gpu_is_granted_only_with_a_recent_sample() {
     let mut ledger = ledger_with_free_gpus(0b11);
-    assert_eq!(ledger.answer_claim(at_seconds(6), NodeId::from_u64(1), job_claim(1)), NotNow(RETRY_SOON_BIT));
+    let TestJob { claim, details, .. } = job("ada", 1, 1);
+    assert_eq!(ledger.answer_detailed_claim(at_seconds(6), LOGIN_HOST, claim, &details).0, NotNow(RETRY_SOON_BIT));
     assert!(ledger.take_gpu_sample_request());
     ledger.measured.idle_gpu_mask = 0b10;
     assert_eq!(ledger.submit_claim(6, 1, job_claim(1)), Given(0b10));
@@ -296,29 +319,30 @@ fn gpu_idle_time_ends_at_last_sample() {
 fn long_waiting_request_keeps_its_queue_priority() {
     let mut ledger = ledger_with_jobs_on(0b1000);
     for second in 0..7_200 {
-        assert_eq!(ledger.submit_claim(second, 1, queued_claim(1, 4)), NotNow(0));
-        assert_eq!(ledger.submit_claim(second, 2, queued_claim(2, 4)), NotNow(1));
-        let one_gpu_claim = claim(3, 1);
-        if let Given(_) = ledger.submit_claim(second, 3, one_gpu_claim) {
+        assert_eq!(ledger.submit_plain_claim(second, 1, queued_claim(1, 4)), NotNow(0));
+        assert_eq!(ledger.submit_plain_claim(second, 2, queued_claim(2, 4)), NotNow(1));
+        let one_gpu_claim = Claim { request: 3, ..claim(3, 1) };
+        if let Given(_) = ledger.submit_plain_claim(second, 3, one_gpu_claim) {
             assert!(second > 1_200, "a small job overtook after {second} s");
             let is_exhausted =
                 |host| ledger.credits.is_exhausted(at_seconds(second), &User::Anonymous(NodeId::from_u64(host)));
             assert!(is_exhausted(1) && is_exhausted(2), "a small job overtook a waiter that has credit");
-            ledger.submit_claim(second, 3, one_gpu_claim.cancellation());
+            ledger.submit_plain_claim(second, 3, one_gpu_claim.cancellation());
         }
     }
     job("ada", 3, 1).end(&mut ledger, 7_200);
-    assert_eq!(ledger.submit_claim(7_200, 3, claim(3, 1)), NotNow(2));
-    assert_eq!(ledger.submit_claim(7_200, 2, queued_claim(2, 4)), NotNow(1));
-    assert_eq!(ledger.submit_claim(7_200, 1, queued_claim(1, 4)), Given(0b1111));
+    assert_eq!(ledger.submit_plain_claim(7_200, 3, claim(3, 1)), NotNow(2));
+    assert_eq!(ledger.submit_plain_claim(7_200, 2, queued_claim(2, 4)), NotNow(1));
+    assert_eq!(ledger.submit_plain_claim(7_200, 1, queued_claim(1, 4)), Given(0b1111));
 }
 
 #[test]
 fn repeatedly_unused_grants_throttle_the_requester() {
     let mut ledger = ledger_with_free_gpus(0b1111);
     for round in 0..20 {
-        assert_eq!(ledger.submit_claim(round * 29, 1, claim(round, 4)), Given(0b1111));
-        ledger.submit_claim(round * 29 + 29, 1, claim(round, 4).cancellation());
+        let second = u64::from(round) * 29;
+        assert_eq!(ledger.submit_claim(second, 1, claim(round, 4)), Given(0b1111));
+        ledger.submit_claim(second + 29, 1, claim(round, 4).cancellation());
     }
     ledger.set_other_network_gpus(at_seconds(580), 0b1000);
     assert_eq!(ledger.submit_claim(580, 1, queued_claim(30, 4)), NotNow(0));
@@ -338,7 +362,7 @@ fn used_grants_do_not_throttle_the_requester() {
         ledger.attach_holder(second + 20, waiter, 0);
         ledger.release_reservation(at_seconds(second + 30), job_claim(waiter).request, 1000);
     }
-    assert!(!ledger.credits.is_exhausted(at_seconds(9_000), &User::Anonymous(LOGIN_HOST)));
+    assert!(!ledger.credits.is_exhausted(at_seconds(9_000), &User::Named("user1".to_owned())));
 }
 
 #[test]
@@ -367,6 +391,7 @@ enum LedgerAction {
         requester: u64,
         count: u8,
         waits: bool,
+        has_details: bool,
     },
     /// Takes over or renews a grant, or arrives after it has expired.
     Hold {
@@ -380,7 +405,8 @@ enum LedgerAction {
 
 fn action() -> impl Strategy<Value = LedgerAction> {
     prop_oneof![
-        8 => (1..5_u64, 0..5_u8, any::<bool>()).prop_map(|(requester, count, waits)| LedgerAction::Claim { requester, count, waits }),
+        8 => (1..5_u64, 0..5_u8, any::<bool>(), proptest::bool::weighted(0.8))
+            .prop_map(|(requester, count, waits, has_details)| LedgerAction::Claim { requester, count, waits, has_details }),
         4 => (1..5_u8).prop_map(|count| LedgerAction::Hold { count }),
         2 => Just(LedgerAction::Release),
         1 => (0..16_u32).prop_map(|free_gpus| LedgerAction::Sample { free_gpus }),
@@ -398,20 +424,23 @@ struct ExpectedGrant {
 
 proptest! {
     #[test]
-    fn gpu_is_never_granted_to_two_requests(steps in proptest::collection::vec((0..3_u64, 0..8_u64, action()), 1..60)) {
+    fn gpu_is_never_granted_to_two_requests(steps in proptest::collection::vec((0..3_u64, 0..8_u32, action()), 1..60)) {
         let (mut ledger, mut now) = (ledger_with_free_gpus(0b1111), 0);
         let mut grants: Vec<ExpectedGrant> = Vec::new();
-        for (delay, request, action) in steps {
+        for (delay, waiter, action) in steps {
+            // Half of the request numbers are unstructured, so that they can be used again after they have finished.
+            let request = if waiter % 2 == 0 { claim(waiter, 1).request } else { waiter.into() };
             now += delay;
             grants.retain(|grant| grant.expiry_second > now);
             if let LedgerAction::Sample { free_gpus } = action {
                 ledger.measured.idle_gpu_mask = free_gpus;
             }
-            ledger.record_gpu_sample(at_seconds(now), (ledger.measured.installed_gpu_mask, ledger.measured.idle_gpu_mask));
+            ledger.repeat_gpu_sample(now);
             let available = grants.iter().fold(ledger.measured.idle_gpu_mask, |free, grant| free & !grant.devices);
             match action {
-                LedgerAction::Claim { requester, count, waits } => {
-                    let answer = ledger.submit_claim(now, requester, Claim { waits, ..claim(request, count) });
+                LedgerAction::Claim { requester, count, waits, has_details } => {
+                    let claim = Claim { request, waits, ..claim(waiter, count) };
+                    let answer = if has_details { ledger.submit_claim(now, requester, claim) } else { ledger.submit_plain_claim(now, requester, claim) };
                     prop_assert_ne!(answer, ClaimAnswer::Open);
                     let is_own = |grant: &ExpectedGrant| (grant.requester, grant.request) == (requester, request);
                     if count == 0 {
@@ -426,7 +455,7 @@ proptest! {
                 LedgerAction::Hold { count } => {
                     let host = NodeId::from_u64(0);
                     let hold = HoldReservationRequest { host, request, acceptable_gpus: 0xffff, count, active_gpu_mask: 0, age_seconds: 0 };
-                    let answer = ledger.hold(at_seconds(now), hold, ReservationOwner::default());
+                    let answer = ledger.hold_job(at_seconds(now), hold, ReservationOwner::default(), held_job());
                     let held = if let HoldReservationAnswer::Held { devices, .. } = answer { Some(devices) } else { None };
                     if let Some(grant) = grants.iter_mut().find(|grant| grant.request == request) {
                         prop_assert_eq!(held, Some(grant.devices));

@@ -99,15 +99,15 @@ fn usage_is_charged_to_both_submitter_and_login_account() {
 }
 
 #[test]
-fn legacy_claims_are_shared_fairly_between_submitting_hosts() {
+fn plain_claims_are_shared_fairly_between_submitting_hosts() {
     let mut ledger = ledger_with_free_gpus(0b11);
-    assert_eq!(ledger.submit_claim(0, 1, job_claim(1)), Given(0b01));
-    assert_eq!(ledger.submit_claim(0, 1, job_claim(2)), Given(0b10));
-    assert_eq!(ledger.submit_claim(1, 1, job_claim(3)), NotNow(0));
-    assert_eq!(ledger.submit_claim(2, 2, job_claim(4)), NotNow(0));
-    ledger.submit_claim(3, 1, job_claim(1).cancellation());
-    assert_eq!(ledger.submit_claim(3, 1, job_claim(3)), NotNow(1));
-    assert_eq!(ledger.submit_claim(3, 2, job_claim(4)), Given(0b01));
+    assert_eq!(ledger.submit_plain_claim(0, 1, job_claim(1)), Given(0b01));
+    assert_eq!(ledger.submit_plain_claim(0, 1, job_claim(2)), Given(0b10));
+    assert_eq!(ledger.submit_plain_claim(1, 1, job_claim(3)), NotNow(0));
+    assert_eq!(ledger.submit_plain_claim(2, 2, job_claim(4)), NotNow(0));
+    ledger.submit_plain_claim(3, 1, job_claim(1).cancellation());
+    assert_eq!(ledger.submit_plain_claim(3, 1, job_claim(3)), NotNow(1));
+    assert_eq!(ledger.submit_plain_claim(3, 2, job_claim(4)), Given(0b01));
 }
 
 #[test]

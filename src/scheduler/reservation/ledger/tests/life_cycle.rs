@@ -12,7 +12,7 @@ fn hold_unwatched(ledger: &mut ReservationLedger, second: u64, uid: u32) -> Hold
         active_gpu_mask: 1,
         age_seconds: 0,
     };
-    ledger.hold(at_seconds(second), hold, ReservationOwner { uid, pid: None, name: None })
+    ledger.hold_job(at_seconds(second), hold, ReservationOwner { uid, pid: None, name: None }, held_job())
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn cancellation_can_keep_the_position() {
         ledger.submit_claim(0, 1, job_claim(11));
         ledger.submit_claim(0, 1, Claim { waits: keeps_position, ..job_claim(10).cancellation() });
 
-        let next_attempt = queued_claim(RequestId { attempt: 1, ..request_id(10) }.encode(), 1);
+        let next_attempt = Claim { request: RequestId { attempt: 1, ..request_id(10) }.encode(), ..job_claim(10) };
         assert_eq!(ledger.submit_claim(0, 1, next_attempt), NotNow(requests_ahead));
     }
 }
@@ -111,21 +111,22 @@ fn busy_gpus_cost_no_credit() {
         let mut ledger = ledger_with_free_gpus(0b1111);
         for round in 0..20 {
             ledger.record_gpu_sample(at_seconds(round * 30), (0b1111, 0b1111));
-            assert_eq!(ledger.submit_claim(round * 30, 1, claim(round, 4)), Given(0b1111));
+            assert_eq!(ledger.submit_claim(round * 30, 1, claim(round as u32, 4)), Given(0b1111));
             ledger.record_gpu_sample(at_seconds(round * 30 + 1), (0b1111, idle_gpu_mask));
         }
-        assert_eq!(ledger.credits.is_exhausted(at_seconds(571), &User::Anonymous(LOGIN_HOST)), is_exhausted);
+        assert_eq!(ledger.credits.is_exhausted(at_seconds(571), &User::Named("user1".to_owned())), is_exhausted);
     }
 }
 
 #[test]
 fn user_at_queue_limit_displaces_nobody() {
     let mut queue = Queue::default();
-    let mut is_queued = |host, number| {
-        let request = request::Request::from_anonymous_claim(NodeId::from_u64(host), queued_claim(number, 1));
+    let mut is_queued = |user, number| {
+        let TestJob { claim, details, .. } = job(user, number, 1);
+        let request = request::Request::from_detailed_claim(LOGIN_HOST, claim, &details);
         queue.enqueue(at_seconds(0), &request, true).is_some()
     };
-    let limit = queue::WAITERS_PER_USER_MAX as u64;
-    assert!((0..limit).all(|number| is_queued(1, number) && is_queued(2, number)));
-    assert!(!is_queued(1, limit));
+    let limit = queue::WAITERS_PER_USER_MAX as u32;
+    assert!((0..limit).all(|number| is_queued("ada", number) && is_queued("bob", limit + number)));
+    assert!(!is_queued("ada", 2 * limit));
 }

@@ -93,7 +93,7 @@ fn gpus_are_set_aside_again_when_blocking_job_ends() {
 #[test]
 fn older_client_pays_for_idle_gpus() {
     let mut ledger = ledger_with_long_job();
-    ledger.submit_claim(0, 2, queued_claim(1, 4));
+    ledger.submit_plain_claim(0, 2, queued_claim(1, 4));
     // Three idle GPUs use up the credit in 600 s.
     for (seconds, set_aside) in [(599, 0b1110), (2, 0)] {
         ledger.fast_forward(Duration::from_secs(seconds));
