@@ -12,8 +12,7 @@ use crate::model::{HostView, OptionalFacts};
 const POLICY_FACT_NUMBER: u32 = 36;
 const QUEUE_STATE_FACT_NUMBER: u32 = 37;
 
-/// From this version on, a host accepts reservation requests that describe their job (*detailed claims*), reserves CPUs
-/// and memory, and lists its jobs.
+/// The first number of the policy. Peers ignore a policy that states less.
 const SCHEDULER_PROTOCOL_VERSION: u32 = 1;
 
 /// Any change of the policy is broadcast at once.
@@ -39,7 +38,7 @@ pub(super) const QUEUE_STATE_FACT: Fact = Fact::optional(
     },
 );
 
-/// The limits of a host that queues fairly. Older versions advertise none.
+/// A host's limits on jobs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SchedulingPolicy {
     /// `max_gpus_per_user`, at least 1.
@@ -49,7 +48,7 @@ pub struct SchedulingPolicy {
 }
 
 impl SchedulingPolicy {
-    /// The policy of `host`, or `None` if it runs an older version that accepts no detailed claims.
+    /// The policy of `host`, or `None` if it has not published one. The host applies its limits either way.
     #[must_use]
     pub fn from_host(host: &HostView) -> Option<Self> {
         Self::from_facts(&host.further)
@@ -69,12 +68,6 @@ impl SchedulingPolicy {
         })
     }
 
-    /// Whether `host` answers requests for its jobs. One that is down or runs an older version does not.
-    #[must_use]
-    pub fn can_list_jobs(host: &HostView) -> bool {
-        host.state.is_available() && Self::from_host(host).is_some()
-    }
-
     /// Adds the policy to this host's facts.
     pub fn add_to_facts(self, facts: &mut HostFacts) {
         let numbers = [
@@ -86,7 +79,7 @@ impl SchedulingPolicy {
     }
 }
 
-/// The reservations and the queue of one host. Everything is zero for older versions.
+/// The reservations and the queue of one host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct QueueState {
     /// The number of requests that wait for GPUs, CPUs or memory.

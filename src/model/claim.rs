@@ -10,7 +10,7 @@ use super::job::{JobId, WaitReason};
 /// A reservation request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Claim {
-    /// A random id chosen by the client. Retries use the same id.
+    /// An id chosen by the client, at random or as a `RequestId`. Retries use the same id.
     pub request: u64,
     /// The acceptable resources: one bit for each GPU in the order of the host's list, or [`Claim::JOB_SLOT`].
     pub fitting: u32,
@@ -41,8 +41,7 @@ pub enum ClaimAnswer {
     Given(u32),
     /// The resources are busy. The value is the number of requests ahead in the queue.
     NotNow(u32),
-    /// The host reserves nothing, and the client may start without a reservation. A client also assumes this answer if
-    /// its daemon is too old to know claims.
+    /// Nothing is reserved. No daemon sends this, and a waiter takes it as a refusal.
     Open,
 }
 
@@ -55,8 +54,7 @@ pub struct ClaimIntent {
     pub is_probe: bool,
 }
 
-/// The job behind a [`Claim`], by which a host reserves CPUs and memory and orders users. Only hosts that advertise
-/// fair queueing receive it.
+/// The job behind a [`Claim`], by which a host reserves CPUs and memory and orders users.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClaimDetails {
     /// The user's name on the submitting host.
@@ -79,7 +77,7 @@ pub struct ClaimDetails {
     /// equal shares: the latest start of one of its user's earlier jobs, or else its submission.
     ///
     /// Any other request states when the submitting host's queue first let it send claims, which orders requests for
-    /// several hosts. Daemons up to 2.8.0 state that for every request.
+    /// several hosts.
     pub turn_unix_seconds: u64,
     /// The number of further requests that wait behind this one on the submitting host.
     pub followers: u32,
@@ -87,8 +85,8 @@ pub struct ClaimDetails {
     pub intent: ClaimIntent,
 }
 
-/// An interactive request backdates its submission by this much (ten years), so that daemons of every version serve it
-/// before its user's other requests.
+/// An interactive request backdates its submission by this much (ten years). A claim has no other mark by which a host
+/// could serve it before its user's other requests.
 pub const INTERACTIVE_HEAD_START_MICROS: u64 = 10 * 365 * 24 * 3_600 * 1_000_000;
 
 impl ClaimDetails {

@@ -4,8 +4,7 @@
 //! *claims* (reservation requests) to hosts, until one answers with a *grant*. On that host, a *holder* process takes
 //! over the grant and renews it while the job runs. See `docs/internals/reservations.md`.
 //!
-//! Older daemons reject unknown datagrams, so the flags use spare bits of a claim's request number and of the `NotNow`
-//! answer, which those daemons forward unchanged.
+//! The flags use spare bits of a claim's request number and of the `NotNow` answer.
 
 use crate::model::job::{AnswerDetails, ClaimIntent, HeldJob, JobId, JobRequest, WaitReason};
 use crate::model::{Claim, ClaimAnswer, NodeId};
@@ -33,7 +32,7 @@ pub const RETRY_NOW_BIT: u32 = 1 << 30;
 /// The bits of a `NotNow` answer that count the requests ahead.
 pub const WAITERS_AHEAD_MASK: u32 = RETRY_NOW_BIT - 1;
 
-/// The top 19 bits of a structured request number. Older clients choose all 64 bits at random.
+/// The top 19 bits of a structured request number. A client may also choose all 64 bits at random.
 const REQUEST_ID_TAG: u64 = 0x5_A3C7;
 
 /// A structured request number: tag (19 bits), holder flag (1), waiter (32), attempt (12).
@@ -48,7 +47,7 @@ pub struct RequestId {
 }
 
 impl RequestId {
-    /// Returns `None` for the request number of an older client.
+    /// Returns `None` for a random request number.
     #[must_use]
     pub fn decode(request: u64) -> Option<Self> {
         (request >> 45 == REQUEST_ID_TAG).then_some(Self {
@@ -170,7 +169,7 @@ pub enum QueueRequest {
     Turns(ProcessToken),
     /// Registers one job, records its status and returns its position.
     Wait(ProcessToken, JobRequest, WaitStatus),
-    /// Requests a reservation for a job on a host that advertises fair queueing.
+    /// Requests a reservation for a job on a host.
     Claim(NodeId, Claim, JobRequest, ClaimIntent),
     /// Takes over, renews or restores a job's reservation on this host.
     Hold(HoldReservationRequest, HeldJob),

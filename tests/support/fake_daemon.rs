@@ -10,6 +10,7 @@ use std::thread;
 
 use peermon::history::History;
 use peermon::model::job::JobList;
+use peermon::model::reservation::{QueuePosition, QueueReply, QueueRequest};
 use peermon::model::{Checkup, DaemonStatus, HostView, StateCounts, Timestamp};
 use peermon::wire::client::{
     FRAME_HEADER_LEN, FrameError, HostTable, Placement, Reply, Request, decode_request, encode_reply, request_len,
@@ -249,6 +250,9 @@ fn serve_client(
             (_, Request::Place(reported)) => {
                 placements.lock().unwrap().extend(reported);
                 Reply::Placed
+            }
+            (_, Request::Queue(QueueRequest::Wait(..))) => {
+                Reply::Queue(QueueReply::Position(QueuePosition { has_turn: true, ahead: 0 }))
             }
             (Behavior::Complete(state), request) => state.reply(request),
             (Behavior::Table(table), Request::Hosts) => Reply::Hosts((**table).clone()),

@@ -406,7 +406,7 @@ pub fn notices(list: &JobList, domain: CommonDomain<'_>) -> Vec<String> {
                 .to_owned()
         }),
         names(&list.silent_hosts).map(|names| format!("{names} did not answer, so jobs there are not listed")),
-        names(&list.older_hosts).map(|names| format!("jobs on {names} are not listed, because peermon is older there")),
+        names(&list.older_hosts).map(|names| format!("the daemon did not ask {names}, so jobs there are not listed")),
         (list.omitted_jobs > 0)
             .then(|| format!("the list is too long; {} more jobs are not listed", list.omitted_jobs)),
     ];

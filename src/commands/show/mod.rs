@@ -13,7 +13,7 @@ use crate::cli::local_consumers::LocalConsumers;
 use crate::cli::render::{consumers, host_details, json};
 use crate::cli::time;
 use crate::client::HostTable;
-use crate::facts::{FIELDS, SchedulingPolicy};
+use crate::facts::FIELDS;
 use crate::model::HostView;
 use crate::model::job::JobList;
 use crate::model::job_list::JobScope;
@@ -74,7 +74,7 @@ pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
 }
 
 fn fetch_jobs(query: &HostQuery, hosts: &[&HostView], console: &Console) -> Option<Arc<JobList>> {
-    if !hosts.iter().copied().any(SchedulingPolicy::can_list_jobs) {
+    if !hosts.iter().any(|host| host.state.is_available()) {
         return None;
     }
     match JobListCache::new(JobScope::All).fetch(query) {

@@ -95,7 +95,7 @@ fn list_jobs(user: UserId, scope: JobScope, core: &WakingSender<CoreCommand>) ->
     }
 }
 
-fn merge(CollectedJobs { local, mut peers, older_hosts }: CollectedJobs) -> JobList {
+fn merge(CollectedJobs { local, mut peers }: CollectedJobs) -> JobList {
     let mut builder = JobListBuilder::default();
     let mut answered_hosts = Vec::new();
     let mut silent_hosts = Vec::new();
@@ -116,7 +116,7 @@ fn merge(CollectedJobs { local, mut peers, older_hosts }: CollectedJobs) -> JobL
     // the table twice for a while.
     silent_hosts.retain(|name| !answered_hosts.contains(name));
     silent_hosts.dedup();
-    JobList { silent_hosts, older_hosts, ..builder.finish() }
+    JobList { silent_hosts, ..builder.finish() }
 }
 
 #[cfg(test)]

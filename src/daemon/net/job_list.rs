@@ -14,7 +14,7 @@ use crate::cluster::membership::Membership;
 use crate::config::daemon::UserSharingSettings;
 use crate::daemon::gpu_locks::GpuLocks;
 use crate::daemon::sensors::external::ExternalFacts;
-use crate::facts::{Gpus, HostFacts, SchedulingPolicy, host_view_from_row};
+use crate::facts::{Gpus, HostFacts, host_view_from_row};
 use crate::model::job::{JobId, Resources};
 use crate::model::job_list::{HostJobs, JobGroupAttributes, JobListMessage, JobScope, Viewer};
 use crate::model::{Destination, HostName, HostState, HostView, Message, NodeId, Timestamp};
@@ -39,10 +39,8 @@ pub(crate) struct JobListingRequest {
 pub(crate) struct CollectedJobs {
     /// This host, unless it is not in its own table yet.
     pub local: Option<(HostName, HostJobs)>,
-    /// The other hosts that can list jobs, and their encoded snapshots if they have answered.
+    /// The other hosts, and their encoded snapshots if they have answered.
     pub peers: Vec<(HostName, Option<Vec<u8>>)>,
-    /// The live hosts whose version cannot list jobs.
-    pub older_hosts: Vec<HostName>,
 }
 
 /// What the core thread knows about this host's users besides the ledger.
@@ -99,7 +97,7 @@ impl JobListService {
     ) {
         let now = clock::now();
         let number = entropy::random_u64();
-        let mut collected_jobs = CollectedJobs { local: None, peers: Vec::new(), older_hosts: Vec::new() };
+        let mut collected_jobs = CollectedJobs { local: None, peers: Vec::new() };
         let mut queried_hosts = Vec::new();
 
         for row in membership.node().host_table_rows(now, &[]) {
@@ -110,11 +108,6 @@ impl JobListService {
             } else if viewer.scope == JobScope::OwnGpus && !Gpus::has_unidentified_user(&host) {
                 // The peer's report already names all users of its GPUs.
                 continue;
-            } else if SchedulingPolicy::from_host(&host).is_none() {
-                // Only a version that is too old to list jobs advertises no policy.
-                if host.state.is_available() {
-                    collected_jobs.older_hosts.push(host.name);
-                }
             } else if host.state.is_available() {
                 queried_hosts.push((host.id, host.name));
             } else if !host.collector || host.state != HostState::Left {
@@ -123,7 +116,6 @@ impl JobListService {
                 collected_jobs.peers.push((host.name, None));
             }
         }
-        collected_jobs.older_hosts.sort();
 
         self.endpoint.start_query(now, number, viewer, queried_hosts.iter().map(|(id, _)| *id).collect());
         self.listings.insert(number, PendingListing { reply, collected_jobs, queried_hosts });

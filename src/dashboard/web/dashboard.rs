@@ -12,7 +12,7 @@ use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::render::host_details::note;
 use crate::cli::search::{self, state_label};
 use crate::client::HostTable;
-use crate::facts::{Problem, QueueState, SchedulingPolicy, UserPresence, disk_used};
+use crate::facts::{Problem, QueueState, UserPresence, disk_used};
 use crate::model::{HostView, NodeId};
 use crate::scheduler::placement::Ranking;
 
@@ -113,7 +113,7 @@ pub(super) fn overview_json(
         assets: &assets::ASSETS_HASH,
         isolated: table.isolated && !is_loopback_only_host(table),
         simulated,
-        lists_jobs: table.hosts.iter().any(SchedulingPolicy::can_list_jobs),
+        lists_jobs: table.hosts.iter().any(|host| host.state.is_available()),
         filter_error: search_matches.as_ref().err(),
         rooms,
         hosts: hosts.collect(),

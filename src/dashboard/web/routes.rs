@@ -16,7 +16,7 @@ use crate::cli::demo;
 use crate::cli::render::names::HostNamingMode;
 use crate::cli::render::{self, ColourStyle};
 use crate::client::HostTable;
-use crate::facts::{FIELDS, Field, SchedulingPolicy, UserPresence};
+use crate::facts::{FIELDS, Field, UserPresence};
 use crate::model::parse::hostlist::natural_order;
 use crate::model::parse::{excerpt, parse_boolean};
 use crate::model::{HistoryPeriod, HistoryReply, HistorySummary, HostName, HostView};
@@ -118,7 +118,7 @@ impl WebApp {
             find_hosts_by_name(&snapshot.table.hosts, name).into_iter().filter(|host| !host.address.is_unspecified());
         // Several hosts can have the same name. Show the one with the newest report.
         let mut host = matching_hosts.min_by_key(|host| host.age_hundredths).cloned();
-        let lists_jobs = host.as_ref().is_some_and(SchedulingPolicy::can_list_jobs);
+        let lists_jobs = host.as_ref().is_some_and(|host| host.state.is_available());
 
         // The names of processes are read locally only for the daemon's own host, and only if the user who runs this
         // server asks from this machine.

@@ -91,9 +91,6 @@ impl Attempts {
         )?;
 
         let hosts: Vec<&HostView> = connections.iter().map(|connection| &connection.host).collect();
-        for host in &hosts {
-            requester.warn_if_older_version(host, launcher.console());
-        }
         launcher.report(reply.client, &hosts, counted_host);
         Ok(connections)
     }
@@ -195,17 +192,16 @@ impl Attempt<'_, '_> {
         for host in hosts {
             // A host that was not chosen by rank, such as the user's last one, may be drained.
             last_host::check_not_drained(host)?;
-            let Some(grant) = self.requester.request_reservation(self.round.client, host, self.launcher.console())
-            else {
+            let Some(grant) = self.requester.request_reservation(self.round.daemon, host) else {
                 continue;
             };
             match self.probe(&[host]) {
                 Ok(connection) => {
                     // Report the start first, because the other hosts are about to wake the user's next request, which
                     // must then come after other users' requests.
-                    self.requester.update_wait_reason(self.round.client, WaitReason::Starting);
+                    self.requester.update_wait_reason(self.round.daemon, WaitReason::Starting);
                     // Return any other grants, but stay in those hosts' queues, because the login may still fail.
-                    self.requester.release_keeping_queue_position(self.round.client, |id| id != host.id);
+                    self.requester.release_keeping_queue_position(self.round.daemon, |id| id != host.id);
                     return Ok(Connection { grant: Some(grant), ..connection });
                 }
                 Err(failure) => {
@@ -221,7 +217,7 @@ impl Attempt<'_, '_> {
             _ => None,
         };
         self.round.are_hosts_unreachable = failure.is_some();
-        Err(failure.unwrap_or_else(|| self.requester.refusal_error(self.round.table)))
+        Err(failure.unwrap_or_else(|| self.requester.refusal_error(self.round.daemon, self.round.table)))
     }
 
     /// Reserves `count` hosts and then probes them, replacing any that do not answer. Probing comes last, because sshd
@@ -250,18 +246,16 @@ impl Attempt<'_, '_> {
             let result =
                 self.attempts.policy.remove_excluded_hosts(clock::now(), eligible, |ranked| ranked.host.id, count);
             if let Err(host) = result {
-                self.requester.release_keeping_queue_position(self.round.client, |_| true);
+                self.requester.release_keeping_queue_position(self.round.daemon, |_| true);
                 return Err(self.exclusion_failure(host));
             }
 
             let mut hosts = self.round.ranking.best(usize::MAX);
             let mut grants = BTreeMap::new();
             if self.requester.needs_reservation() {
-                grants.extend(self.requester.reserve_enough_hosts_or_none(
-                    self.round,
-                    |reserved| reserved.len() == count,
-                    self.launcher.console(),
-                )?);
+                grants.extend(
+                    self.requester.reserve_enough_hosts_or_none(self.round, |reserved| reserved.len() == count)?,
+                );
                 hosts.retain(|host| grants.contains_key(&host.id));
             }
 
@@ -282,7 +276,7 @@ impl Attempt<'_, '_> {
     /// Returns the hosts' grants and excludes the hosts for a few seconds.
     fn skip_unreachable_hosts(&mut self, hosts: &[&HostView], failure: &Failure) {
         for host in hosts {
-            self.requester.release_keeping_queue_position(self.round.client, |id| id == host.id);
+            self.requester.release_keeping_queue_position(self.round.daemon, |id| id == host.id);
             self.attempts.take_step(host.id, NextStep::Wait, failure.clone());
         }
     }

@@ -1,7 +1,6 @@
 //! Asks hosts to reserve resources for a command, and explains to the user why it has to wait.
 //!
-//! A *claim* asks one host, through the local daemon. The host answers with a *grant*, or queues the claim. Unless a
-//! daemon is too old, the claim carries *details*, such as the job's CPUs and memory. See
+//! A *claim* asks one host, through the local daemon. The host answers with a *grant*, or queues the claim. See
 //! `docs/internals/reservations.md`.
 //!
 //! A command asks in *rounds*, each with a new ranking. Its `waiter` builds the claims, interprets the answers and
@@ -10,17 +9,14 @@
 use std::thread;
 use std::time::Duration;
 
-use super::suitability::runs_older_version;
-use super::{GrantedReservation, HostSelectionRound, ReservationRequester};
-use crate::cli::console::Console;
+use super::{DaemonConnection, GrantedReservation, HostSelectionRound, ReservationRequester};
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::units::format_mib;
 use crate::client::{Client, HostTable};
 use crate::facts::QueueState;
-use crate::model::job::{AnswerDetails, Resources, WaitReason};
-use crate::model::reservation::lowest_set_bits;
+use crate::model::job::{AnswerDetails, WaitReason};
 use crate::model::{Claim, ClaimAnswer, HostView, NodeId};
 use crate::os::clock;
 use crate::scheduler::placement::RankedHost;
@@ -57,9 +53,8 @@ impl ReservationRequester {
     /// Asks `host` for a grant.
     pub(super) fn request_reservation(
         &mut self,
-        client: &mut Client,
+        daemon: &mut DaemonConnection,
         host: &HostView,
-        console: &Console,
     ) -> Option<GrantedReservation> {
         // Claim any matching GPU, even a busy one, because the host decides which are free. Without GPUs, claim the
         // *job slot*, which keeps several waiting commands from starting on the same idle host.
@@ -67,22 +62,21 @@ impl ReservationRequester {
             .gpus
             .as_ref()
             .map_or(Claim::JOB_SLOT, |request| request.clone().including_busy().matching_gpu_mask(host));
-        let claim = self.build_claim(host, matching_slot_mask);
+        let claim = self.waiter.build_claim(clock::now(), host.id, matching_slot_mask);
 
         let mut poll_interval = POLL_INTERVAL_MIN;
         loop {
-            let (answer, details) = self.send_claim(client, host.id, claim).unzip();
-            if let Some(details) = details.flatten() {
+            let (answer, details) = self.send_claim(daemon, host.id, claim).unzip();
+            if let Some(details) = details {
                 self.waiter.record_answer_details(clock::now(), host.id, details);
             }
 
             match self.waiter.interpret_answer(clock::now(), host.id, answer) {
                 Some(ClaimOutcome::Granted(gpu_mask)) => {
-                    return Some(GrantedReservation { claim, gpu_mask, resources: self.resources_granted_by(host.id) });
+                    return Some(GrantedReservation { claim, gpu_mask, resources: self.job.resources });
                 }
-                Some(ClaimOutcome::Unreserved) => return self.fall_back_to_unreserved_grant(host, claim, console),
                 Some(ClaimOutcome::Blocked(_)) => return None,
-                None if self.connection_error.is_some() => return None,
+                None if daemon.error.is_some() => return None,
                 None => thread::sleep(poll_interval),
             }
             poll_interval = (poll_interval * 2).min(POLL_INTERVAL_MAX);
@@ -92,24 +86,29 @@ impl ReservationRequester {
     /// Returns the grants that no job took over, and leaves the queues of the selected hosts. If the daemon is down, the
     /// grants expire instead.
     pub fn release(&mut self, query: &HostQuery, should_leave_queue: impl Fn(NodeId) -> bool) {
-        if let Ok(mut client) = Client::connect(&query.daemon, &query.settings.environment) {
-            self.cancel_claims(&mut client, should_leave_queue);
-            self.release_keeping_queue_position(&mut client, |_| true);
+        if let Ok(client) = Client::connect(&query.daemon, &query.settings.environment) {
+            let mut daemon = DaemonConnection::new(client);
+            self.cancel_claims(&mut daemon, should_leave_queue);
+            self.release_keeping_queue_position(&mut daemon, |_| true);
         }
     }
 
     /// Returns grants and leaves the queues at the selected hosts.
-    pub(super) fn cancel_claims(&mut self, client: &mut Client, is_selected: impl Fn(NodeId) -> bool) {
+    pub(super) fn cancel_claims(&mut self, daemon: &mut DaemonConnection, is_selected: impl Fn(NodeId) -> bool) {
         // `false` gives up the positions in the queues.
         for (host, claim) in self.waiter.cancel_claims(false, is_selected) {
-            self.send_claim(client, host, claim);
+            self.send_claim(daemon, host, claim);
         }
     }
 
     /// Returns the grants of the selected hosts, but keeps the request's positions in their queues.
-    pub(super) fn release_keeping_queue_position(&mut self, client: &mut Client, is_selected: impl Fn(NodeId) -> bool) {
+    pub(super) fn release_keeping_queue_position(
+        &mut self,
+        daemon: &mut DaemonConnection,
+        is_selected: impl Fn(NodeId) -> bool,
+    ) {
         for (host, claim) in self.waiter.cancel_claims(self.wait_limit != WaitLimit::None, is_selected) {
-            self.send_claim(client, host, claim);
+            self.send_claim(daemon, host, claim);
         }
     }
 
@@ -119,8 +118,8 @@ impl ReservationRequester {
     }
 
     /// Explains why this round brought no grant.
-    pub(super) fn refusal_error(&self, table: &HostTable) -> Failure {
-        if let Some(error) = &self.connection_error {
+    pub(super) fn refusal_error(&self, daemon: &DaemonConnection, table: &HostTable) -> Failure {
+        if let Some(error) = &daemon.error {
             return Failure::new(Exit::NoEligibleHost, format_args!("cannot reserve: {error}"), "try again");
         }
 
@@ -170,7 +169,7 @@ impl ReservationRequester {
     /// Shows whether a request that lacks memory is anywhere near to starting.
     fn memory_note(&self, table: &HostTable) -> Option<String> {
         self.waiter.wait_reason().filter(|reason| *reason == WaitReason::Memory)?;
-        let asked_hosts = table.hosts.iter().filter(|host| self.hosts_sent_claim_details.contains(&host.id));
+        let asked_hosts = table.hosts.iter().filter(|host| self.waiter.has_asked(host.id));
         let most_mib = QueueState::most_available_memory_mib(asked_hosts)?;
         if most_mib.abs_diff(self.reported_memory_mib.get()) > most_mib / MEMORY_REPORT_STEPS {
             self.reported_memory_mib.set(most_mib);
@@ -185,9 +184,8 @@ impl ReservationRequester {
     /// leaves `b` to the other.
     pub(super) fn reserve_enough_hosts_or_none(
         &mut self,
-        HostSelectionRound { client, table, ranking, .. }: &mut HostSelectionRound<'_>,
+        HostSelectionRound { daemon, table, ranking, .. }: &mut HostSelectionRound<'_>,
         has_enough_hosts: impl Fn(&[RankedHost<'_>]) -> bool,
-        console: &Console,
     ) -> Result<Vec<(NodeId, GrantedReservation)>, Failure> {
         let mut reserved = Vec::<RankedHost<'_>>::new();
         let mut grants = Vec::new();
@@ -201,7 +199,7 @@ impl ReservationRequester {
         let mut remaining = &hosts[..];
         while let [next, rest @ ..] = remaining {
             remaining = rest;
-            let Some(grant) = self.request_reservation(client, next.host, console) else {
+            let Some(grant) = self.request_reservation(daemon, next.host) else {
                 // A request that queues for several hosts may *probe*: it only asks which hosts would grant it. Such a
                 // round must reach all of them.
                 if self.has_had_partial_grant
@@ -216,7 +214,7 @@ impl ReservationRequester {
             grants.push((next.host.id, grant));
             reserved.push(*next);
             if has_enough_hosts(&reserved) {
-                self.release_keeping_queue_position(client, |host| grants.iter().all(|(id, _)| *id != host));
+                self.release_keeping_queue_position(daemon, |host| grants.iter().all(|(id, _)| *id != host));
                 return Ok(grants);
             }
         }
@@ -225,7 +223,7 @@ impl ReservationRequester {
         // Return this round's grants. A request that queues for several hosts also chooses where resources are
         // *set aside*: kept idle until it fits.
         for (host, claim) in self.waiter.cancel_partial_grants() {
-            self.send_claim(client, host, claim);
+            self.send_claim(daemon, host, claim);
         }
 
         // Also cancel the claims at hosts that this round did not reach, unless they are setting resources aside for
@@ -233,81 +231,26 @@ impl ReservationRequester {
         let set_aside_host_ids: Vec<NodeId> = self.waiter.set_aside_hosts().collect();
         let was_skipped =
             |host| remaining.iter().any(|ranked| ranked.host.id == host) && !set_aside_host_ids.contains(&host);
-        self.release_keeping_queue_position(client, was_skipped);
-        Err(self.refusal_error(table))
+        self.release_keeping_queue_position(daemon, was_skipped);
+        Err(self.refusal_error(daemon, table))
     }
 
-    /// Returns the next claim for `host`, and decides whether it and its cancellation carry details. If the
-    /// mask `acceptable_gpus` is empty, the claim only keeps a queue position.
-    pub(super) fn build_claim(&mut self, host: &HostView, acceptable_gpus: u32) -> Claim {
-        // Details need a current daemon at both ends. `has_local_queue` says that the local one passes them on.
-        if self.has_local_queue && !runs_older_version(host) {
-            self.hosts_sent_claim_details.insert(host.id);
-        } else {
-            self.hosts_sent_claim_details.remove(&host.id);
-        }
-        self.waiter.build_claim(clock::now(), host.id, acceptable_gpus)
-    }
-
-    /// Sends `claim` through the local daemon. Returns `None` if there is no answer yet. An error is kept in
-    /// `connection_error`.
+    /// Sends `claim` through the local daemon. Returns `None` if there is no answer yet. An error is kept in `daemon`.
     pub(super) fn send_claim(
-        &mut self,
-        client: &mut Client,
+        &self,
+        daemon: &mut DaemonConnection,
         host: NodeId,
         claim: Claim,
-    ) -> Option<(ClaimAnswer, Option<AnswerDetails>)> {
-        let has_details = self.hosts_sent_claim_details.contains(&host);
-        if let Some(error) = &self.connection_error {
-            // Nothing more is sent after an error in this round. A daemon of the first release has no reservations at
-            // all, so its rejection counts as `Open`: the work may start unreserved.
-            return (error.is_unsupported_request() && !self.has_local_queue).then_some((ClaimAnswer::Open, None));
-        }
-
-        // `track` records the claim, so that a signal handler can withdraw it.
-        let result = self.open_claims.track(host, claim, || {
-            if has_details {
-                let answer = client.claim_for_job(host, claim, self.job.clone(), self.waiter.intent(host));
-                answer.map(|answer| answer.map(|(answer, details)| (answer, Some(details))))
-            } else {
-                client.claim(host, claim).map(|answer| answer.map(|answer| (answer, None)))
-            }
-        });
-        result.unwrap_or_else(|error| {
-            // The second call sends nothing. It only interprets the error, in the branch above.
-            self.connection_error = Some(error);
-            self.send_claim(client, host, claim)
-        })
-    }
-
-    /// A claim without details reserves only GPUs.
-    fn resources_granted_by(&self, host: NodeId) -> Resources {
-        let resources = self.job.resources;
-        if self.hosts_sent_claim_details.contains(&host) {
-            resources
-        } else {
-            Resources { gpus: resources.gpus, ..Resources::default() }
-        }
-    }
-
-    /// Chooses from the host's metrics if an older daemon makes no reservation.
-    fn fall_back_to_unreserved_grant(
-        &self,
-        host: &HostView,
-        claim: Claim,
-        console: &Console,
-    ) -> Option<GrantedReservation> {
-        let devices = self.gpus.as_ref().map(|request| lowest_set_bits(request.matching_gpu_mask(host), claim.count));
-        if devices.is_some_and(|devices| devices.count_ones() < u32::from(claim.count)) {
+    ) -> Option<(ClaimAnswer, AnswerDetails)> {
+        if daemon.error.is_some() {
             return None;
         }
 
-        console
-            .warn(format_args!("an older daemon made no reservation on {}; other jobs may start there too", host.name));
-        Some(GrantedReservation {
-            claim,
-            gpu_mask: devices.unwrap_or(0),
-            resources: self.resources_granted_by(host.id),
+        // `track` records the claim, so that a signal handler can withdraw it.
+        let send = || daemon.client.claim_for_job(host, claim, self.job.clone(), self.waiter.intent(host));
+        self.open_claims.track(host, claim, send).unwrap_or_else(|error| {
+            daemon.error = Some(error);
+            None
         })
     }
 }

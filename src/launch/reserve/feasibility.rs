@@ -38,7 +38,6 @@ impl ReservationRequester {
         table: &HostTable,
         console: &Console,
     ) -> Result<(), Failure> {
-        self.check_local_daemon(table)?;
         if self.is_feasibility_known
             || self.gpus.is_none() && !matches!(self.purpose, ReservationPurpose::Job | ReservationPurpose::Worker)
         {

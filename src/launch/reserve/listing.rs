@@ -61,7 +61,7 @@ pub(crate) fn wait_for_hosts(
                 let hint = "run with --explain and without --wait to see why";
                 return Err(Failure::new(Exit::NoEligibleHost, message, hint));
             }
-            requester.reserve_enough_hosts_or_none(round, has_enough_hosts, console)
+            requester.reserve_enough_hosts_or_none(round, has_enough_hosts)
         },
     )?;
 

@@ -15,7 +15,6 @@ mod suitability;
 mod turns;
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::thread;
 use std::time::Duration;
@@ -35,7 +34,7 @@ use crate::facts::GpuRequest;
 use crate::model::job::{JobId, JobRequest, Resources, WaitReason};
 use crate::model::parse::duration::format_limit;
 use crate::model::reservation::{RequestId, SubscriptionTopic};
-use crate::model::{Claim, HostView, NodeId, Timestamp};
+use crate::model::{Claim, HostView, Timestamp};
 use crate::os::{clock, entropy};
 use crate::scheduler::placement::{ExclusionReason, Ranking};
 pub(crate) use crate::scheduler::reservation::waiter::WaitLimit;
@@ -95,12 +94,26 @@ pub(crate) struct GrantedReservation {
     pub claim: Claim,
     /// One bit per GPU.
     pub gpu_mask: u32,
-    /// What the host has reserved. An older host reserves no CPUs or memory.
+    /// What the host has reserved.
     pub resources: Resources,
 }
 
+/// One round's connection to the local daemon.
+struct DaemonConnection {
+    client: Client,
+    /// Why nothing more may be sent. After a timeout, the next reply could belong to an earlier claim.
+    error: Option<ClientError>,
+}
+
+impl DaemonConnection {
+    fn new(client: Client) -> Self {
+        Self { client, error: None }
+    }
+}
+
+/// The state that lasts for one round.
 pub(crate) struct HostSelectionRound<'a> {
-    pub client: &'a mut Client,
+    daemon: &'a mut DaemonConnection,
     pub table: &'a HostTable,
     pub ranking: Ranking<'a>,
     /// Set if the round fails only because hosts cannot be reached at present.
@@ -125,21 +138,14 @@ pub(crate) struct ReservationRequester {
     host_count: usize,
     started: Timestamp,
     started_unix_micros: u64,
-    /// Whether the daemon of this round has a queue and passes on the details of claims.
-    has_local_queue: bool,
-    /// Whether the request has been sent to that queue, and must leave it.
+    /// Whether the request has been sent to the local daemon's queue, and must leave it.
     is_registered: bool,
     /// Why the last round failed.
     wait_reason: Option<WaitReason>,
     /// When the request first met an eligible host on which it had failed before. After 10 s, the user's later requests
     /// may overtake it.
     avoiding_hosts_since: Option<Timestamp>,
-    /// The hosts whose last claim also described the job, which older daemons do not understand.
-    hosts_sent_claim_details: BTreeSet<NodeId>,
     open_claims: OpenClaims,
-    /// Set once enough hosts are new enough for the job's options. Older hosts are then excluded.
-    should_skip_older_hosts: bool,
-    has_reported_older_hosts: bool,
     /// Whether this request has waited, or continues or follows an earlier request. A failed fetch of the host table is
     /// then retried until the time is up.
     has_waited: bool,
@@ -151,8 +157,6 @@ pub(crate) struct ReservationRequester {
     has_had_partial_grant: bool,
     /// Whether the check for an impossible request is over, even if it ended in a warning.
     is_feasibility_known: bool,
-    /// Why this round's connection is unusable. After a timeout its next reply could belong to an earlier claim.
-    connection_error: Option<ClientError>,
     subscription: Option<Subscription>,
     last_progress_message: Option<(Timestamp, String)>,
     /// The available memory that the progress message shows. It ignores changes of up to a tenth.
@@ -198,20 +202,15 @@ impl ReservationRequester {
             purpose,
             started,
             started_unix_micros: clock::unix_micros(),
-            has_local_queue: false,
             is_registered: false,
             wait_reason: None,
             avoiding_hosts_since: None,
-            hosts_sent_claim_details: BTreeSet::new(),
             open_claims: OpenClaims::default(),
-            should_skip_older_hosts: false,
-            has_reported_older_hosts: false,
             has_waited: false,
             is_first_round: true,
             has_seen_host_shortage: false,
             has_had_partial_grant: false,
             is_feasibility_known: false,
-            connection_error: None,
             subscription: None,
             last_progress_message: None,
             reported_memory_mib: Cell::new(0),
@@ -257,8 +256,6 @@ impl ReservationRequester {
         let job = JobRequest { id: JobId::from_random(entropy::random_u64()), age_seconds: 0, ..self.job.clone() };
         let requester = Self::for_job(job, self.gpus.clone(), self.wait_limit, self.purpose);
         Self {
-            should_skip_older_hosts: self.should_skip_older_hosts,
-            has_reported_older_hosts: self.has_reported_older_hosts,
             has_waited: true,
             is_first_round: false,
             is_feasibility_known: true,
@@ -281,7 +278,7 @@ impl ReservationRequester {
     pub fn could_ever_use(&self, query: &HostQuery, table: &HostTable, host: &HostView) -> bool {
         // A listing may be that of `peermon query`, which `[ssh] names` does not restrict.
         let is_allowed = self.purpose == ReservationPurpose::Listing || is_name_allowed(query, host);
-        is_allowed && self.could_run_job(query, table, host) && self.is_suitable(host)
+        is_allowed && self.could_run_job(query, table, host) && self.exceeded_limit(host).is_none()
     }
 
     /// Whether the wait limit allows another round.
@@ -325,25 +322,28 @@ impl ReservationRequester {
         mut attempt: impl FnMut(&mut Self, &mut HostSelectionRound<'_>) -> Result<T, Failure>,
     ) -> Result<(T, HostTableReply), Failure> {
         loop {
-            let HostTableReply { mut client, mut table, .. } = self.begin_selection_round(query, console)?;
+            let (mut daemon, mut table) = self.begin_selection_round(query, console)?;
             prepare_table(&mut table);
             let mut ranking = query.rank(&table);
-            self.exclude_unsuitable_hosts(query, &table, &mut ranking, console);
+            self.exclude_unsuitable_hosts(&mut ranking);
 
             let mut round =
-                HostSelectionRound { client: &mut client, table: &table, ranking, are_hosts_unreachable: false };
+                HostSelectionRound { daemon: &mut daemon, table: &table, ranking, are_hosts_unreachable: false };
             match attempt(self, &mut round) {
-                Ok(value) => return Ok((value, HostTableReply { client, table, warnings: Vec::new() })),
+                Ok(value) => return Ok((value, HostTableReply { client: daemon.client, table, warnings: Vec::new() })),
                 Err(failure) => self.end_failed_selection_round(query, &mut round, failure, console)?,
             }
         }
     }
 
     /// Waits for the request's turn and fetches the table. Once waiting has begun, it outlasts a restart of the daemon.
-    fn begin_selection_round(&mut self, query: &HostQuery, console: &Console) -> Result<HostTableReply, Failure> {
+    fn begin_selection_round(
+        &mut self,
+        query: &HostQuery,
+        console: &Console,
+    ) -> Result<(DaemonConnection, HostTable), Failure> {
         loop {
-            self.connection_error = None;
-            let mut reply = if self.has_waited {
+            let HostTableReply { client, table, .. } = if self.has_waited {
                 match query.fetch_host_table() {
                     Ok(reply) => reply,
                     // This includes an unknown label in `--where`: a restarted daemon knows no labels at first.
@@ -355,22 +355,22 @@ impl ReservationRequester {
             } else {
                 self.fetch_first_table(query, console, || query.fetch_and_print_warnings(console))?
             };
-            self.check_request_is_feasible(query, &reply.table, console)?;
+            self.check_request_is_feasible(query, &table, console)?;
 
-            self.has_local_queue = self.expects_local_queue(&reply.table);
-            match self.enqueue_and_check_turn(&mut reply.client) {
-                Ok(true) => return Ok(reply),
+            let mut daemon = DaemonConnection::new(client);
+            match self.enqueue_and_check_turn(&mut daemon.client) {
+                Ok(true) => return Ok((daemon, table)),
                 Err(error) if error.is_queue_full() => return Err(turns::queue_full_error(&error)),
                 Err(error) if error.is_unsupported_request() => {
                     return Err(Failure::new(Exit::Refused, error, "upgrade and restart this host's daemon"));
                 }
-                Ok(false) => self.release_keeping_queue_position(&mut reply.client, |_| true),
+                Ok(false) => self.release_keeping_queue_position(&mut daemon, |_| true),
                 // The daemon is restarting or overloaded, which sleeping outlasts.
                 Err(_) => thread::sleep(RESTART_POLL_INTERVAL),
             }
 
-            // A sleeping request needs only one of the daemon's connections.
-            drop(reply);
+            // A sleeping request needs only one of the daemon's connections, and no table.
+            drop((daemon, table));
             self.sleep_until_turn(query, console);
         }
     }
@@ -429,7 +429,7 @@ impl ReservationRequester {
     fn end_failed_selection_round(
         &mut self,
         query: &HostQuery,
-        HostSelectionRound { client, table, ranking, are_hosts_unreachable }: &mut HostSelectionRound<'_>,
+        HostSelectionRound { daemon, table, ranking, are_hosts_unreachable }: &mut HostSelectionRound<'_>,
         mut failure: Failure,
         console: &Console,
     ) -> Result<(), Failure> {
@@ -443,7 +443,7 @@ impl ReservationRequester {
             _ if *are_hosts_unreachable => WaitReason::Unreachable,
             reason => reason.unwrap_or(WaitReason::NoEligibleHost),
         };
-        self.update_wait_reason(client, reason);
+        self.update_wait_reason(daemon, reason);
 
         if let Some(host) = self.waiter.take_expired_set_aside_host() {
             let name = claims::host_name(table, host);
@@ -458,7 +458,7 @@ impl ReservationRequester {
         }
 
         if lacks_hosts && self.wait_limit != WaitLimit::None && self.purpose != ReservationPurpose::Worker {
-            self.queue_at_ineligible_hosts(query, client, table, ranking);
+            self.queue_at_ineligible_hosts(query, daemon, table, ranking);
         }
 
         if is_lone_collector(table) && self.wait_limit != WaitLimit::None {
@@ -468,7 +468,7 @@ impl ReservationRequester {
 
         let result = if is_retryable { self.wait_for_next_round(query, failure, console) } else { Err(failure) };
         if result.is_err() {
-            self.cancel_claims(client, |_| true);
+            self.cancel_claims(daemon, |_| true);
         }
         result
     }
@@ -477,7 +477,7 @@ impl ReservationRequester {
     fn queue_at_ineligible_hosts(
         &mut self,
         query: &HostQuery,
-        client: &mut Client,
+        daemon: &mut DaemonConnection,
         table: &HostTable,
         ranking: &Ranking<'_>,
     ) {
@@ -496,10 +496,10 @@ impl ReservationRequester {
         let shortlist = self.waiter.choose_hosts_to_queue_at(hosts.iter().map(|host| host.id).collect());
         for host in hosts.into_iter().filter(|host| shortlist.contains(&host.id)) {
             // A claim that accepts no GPU or job slot only takes a place in the queue.
-            let claim = self.build_claim(host, 0);
+            let claim = self.waiter.build_claim(clock::now(), host.id, 0);
             // An immediate answer may belong to the previous round's claim, so send this claim again.
-            if self.send_claim(client, host.id, claim).is_some() {
-                self.send_claim(client, host.id, claim);
+            if self.send_claim(daemon, host.id, claim).is_some() {
+                self.send_claim(daemon, host.id, claim);
             }
         }
     }

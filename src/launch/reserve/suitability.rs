@@ -1,20 +1,13 @@
 //! Keeps a job or login away from hosts that are too small for it, or whose configured limits forbid it.
-//!
-//! Hosts with an older peermon ignore `--cpus`, `--memory` and `--time`. A request with these options uses them only if
-//! too few newer hosts could run it.
 
 use std::collections::BTreeMap;
 
 use super::ReservationRequester;
-use crate::cli::console::Console;
-use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::HostQuery;
 use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::units::{format_duration, format_mib};
 use crate::client::HostTable;
 use crate::facts::SchedulingPolicy;
 use crate::model::HostView;
-use crate::model::job::Resources;
 use crate::scheduler::placement::{ExclusionReason, Ranking};
 
 /// The most distinct limits in one message.
@@ -62,18 +55,7 @@ impl ReservationRequester {
         (!parts.is_empty()).then(|| parts.join("; "))
     }
 
-    /// Whether the request may be sent to `host` at all.
-    pub(super) fn is_suitable(&self, host: &HostView) -> bool {
-        self.exceeded_limit(host).is_none() && !(self.should_skip_older_hosts && runs_older_version(host))
-    }
-
-    pub(super) fn exclude_unsuitable_hosts(
-        &mut self,
-        query: &HostQuery,
-        table: &HostTable,
-        ranking: &mut Ranking<'_>,
-        console: &Console,
-    ) {
+    pub(super) fn exclude_unsuitable_hosts(&self, ranking: &mut Ranking<'_>) {
         let limits: Vec<_> = ranking
             .eligible
             .iter()
@@ -82,87 +64,5 @@ impl ReservationRequester {
         for (id, limit) in limits {
             ranking.exclude(&ExclusionReason::FilterMismatch(format!("the request: {limit}")), |host| host.id == id);
         }
-
-        let Some(options) = self.options_unknown_to_older_hosts() else { return };
-        let is_up_to_date_candidate = |host: &&HostView| {
-            host.is_available()
-                && !runs_older_version(host)
-                && self.could_run_job(query, table, host)
-                && self.exceeded_limit(host).is_none()
-        };
-        // The decision lasts: older hosts stay excluded even if the current ones become unavailable later.
-        self.should_skip_older_hosts |= table.hosts.iter().filter(is_up_to_date_candidate).count() >= self.host_count;
-
-        let mut older_hosts =
-            ranking.eligible.iter().map(|ranked| ranked.host).filter(|host| runs_older_version(host)).peekable();
-        if !self.should_skip_older_hosts || older_hosts.peek().is_none() {
-            return;
-        }
-
-        if !self.has_reported_older_hosts {
-            self.has_reported_older_hosts = true;
-            let names = CommonDomain::of(&table.hosts).fold(older_hosts.map(|host| host.name.as_str()));
-            console.info(format_args!("skipping {names}: an older version of peermon cannot honour {options}"));
-        }
-        ranking.exclude(
-            &ExclusionReason::FilterMismatch(format!("the request: its version cannot honour {options}")),
-            runs_older_version,
-        );
     }
-
-    /// Warns if the job is about to start on a host that will ignore some of its options.
-    pub(super) fn warn_if_older_version(&self, host: &HostView, console: &Console) {
-        if let Some(options) = self.options_unknown_to_older_hosts()
-            && runs_older_version(host)
-        {
-            console.warn(format_args!(
-                "{} has an older version of peermon, which cannot honour {options}; no newer host can take the job",
-                host.name
-            ));
-        }
-    }
-
-    /// Fails if the request has amounts that the daemon of this host cannot pass on.
-    pub(super) fn check_local_daemon(&self, table: &HostTable) -> Result<(), Failure> {
-        // A daemon that has not reported its cores has no metrics yet, so its missing policy does not show that it is
-        // old.
-        let is_daemon_older =
-            table.hosts.iter().any(|host| host.id == table.own && host.cores.is_some() && runs_older_version(host));
-        let option = match (self.job.resources.cpus, self.job.resources.memory_mib) {
-            (1.., _) if is_daemon_older => "--cpus",
-            (_, 1..) if is_daemon_older => "--memory",
-            _ => return Ok(()),
-        };
-
-        let message = format!("this host's daemon is an older version, which cannot reserve {option}");
-        Err(Failure::new(
-            Exit::Refused,
-            message,
-            "upgrade and restart the daemon, or submit from a host that has this version",
-        ))
-    }
-
-    /// Whether to use the local daemon's queue, which older daemons lack. A request for CPUs or memory cannot do
-    /// without the queue, so it always tries.
-    pub(super) fn expects_local_queue(&self, table: &HostTable) -> bool {
-        let Resources { cpus, memory_mib, .. } = self.job.resources;
-        cpus > 0 || memory_mib > 0 || table.hosts.iter().any(|host| host.id == table.own && !runs_older_version(host))
-    }
-
-    fn options_unknown_to_older_hosts(&self) -> Option<String> {
-        let options = [
-            (self.job.resources.cpus > 0, "--cpus"),
-            (self.job.resources.memory_mib > 0, "--memory"),
-            (self.job.time_limit_seconds.is_some(), "--time"),
-        ];
-        let used_options: Vec<&str> =
-            options.into_iter().filter_map(|(is_given, option)| is_given.then_some(option)).collect();
-        (!used_options.is_empty()).then(|| used_options.join(" and "))
-    }
-}
-
-/// Whether the daemon of `host` is too old to reserve CPUs or memory, or to limit time. Such a daemon advertises no
-/// scheduling policy.
-pub(super) fn runs_older_version(host: &HostView) -> bool {
-    SchedulingPolicy::from_host(host).is_none()
 }

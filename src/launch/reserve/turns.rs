@@ -6,7 +6,7 @@
 use std::thread;
 use std::time::Duration;
 
-use super::{ReservationPurpose, ReservationRequester};
+use super::{DaemonConnection, ReservationPurpose, ReservationRequester};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
@@ -50,13 +50,13 @@ impl ReservationRequester {
         self.started_unix_micros = self.started_unix_micros.saturating_sub(INTERACTIVE_HEAD_START_MICROS);
     }
 
-    /// Registers the request if it has to queue. Returns whether it may ask hosts now. Older daemons have no queue.
+    /// Registers the request if it has to queue. Returns whether it may ask hosts now.
     pub(super) fn enqueue_and_check_turn(&mut self, client: &mut Client) -> Result<bool, ClientError> {
         // A job that needs no reservation queues only once it has had to wait.
         let must_queue = self.needs_reservation() || self.purpose == ReservationPurpose::Job && self.has_waited;
         // A request whose time is up skips the queue for one last round. Otherwise a short `--wait` could fail where
         // the same command without it succeeds.
-        if !(self.has_local_queue && must_queue && self.may_wait()) {
+        if !must_queue || !self.may_wait() {
             return Ok(true);
         }
         self.report_waiting(client).map(|position| position.has_turn)
@@ -117,10 +117,10 @@ impl ReservationRequester {
     }
 
     /// Tells the daemon at once if a registered request has a new reason to wait, because the next round may be seconds
-    /// away. After an error, `client` is unusable (`connection_error`), and the next round reports the reason.
-    pub(super) fn update_wait_reason(&mut self, client: &mut Client, reason: WaitReason) {
-        if self.wait_reason.replace(reason) != Some(reason) && self.is_registered && self.connection_error.is_none() {
-            self.connection_error = self.report_waiting(client).err();
+    /// away. After an error, `daemon` is unusable, and the next round reports the reason.
+    pub(super) fn update_wait_reason(&mut self, daemon: &mut DaemonConnection, reason: WaitReason) {
+        if self.wait_reason.replace(reason) != Some(reason) && self.is_registered && daemon.error.is_none() {
+            daemon.error = self.report_waiting(&mut daemon.client).err();
         }
     }
 

@@ -63,8 +63,6 @@ pub enum WaitLimit {
 pub enum ClaimOutcome {
     /// These GPUs are reserved. The mask is empty for a request without GPUs.
     Granted(u32),
-    /// An older daemon declined to reserve anything.
-    Unreserved,
     /// The job must not start on this host now.
     Blocked(BlockReason),
 }
@@ -102,16 +100,12 @@ pub struct Waiter {
     /// Whether smaller requests could keep overtaking this one.
     needs_set_aside: bool,
     set_aside: SetAsideHostSelector,
-    /// Whether claims are only probes. Older daemons cannot be probed, so this stays false until a newer one has
-    /// answered.
+    /// Whether claims are only probes. This stays false until a host has answered.
     is_probing: bool,
     /// This round asked for grants and got too few. The ready hosts that it saw then do not end the probing.
     got_too_few_grants: bool,
     /// The hosts that have granted the request in this round.
     granting_hosts: Vec<NodeId>,
-    /// The older daemons that granted the request in this round. They answer a probe with a grant, so that counts as
-    /// being ready.
-    ready_legacy_host_count: usize,
 }
 
 impl Waiter {
@@ -135,7 +129,6 @@ impl Waiter {
             is_probing: false,
             got_too_few_grants: false,
             granting_hosts: Vec::new(),
-            ready_legacy_host_count: 0,
         }
     }
 
@@ -170,6 +163,12 @@ impl Waiter {
         self.attempt_by_host.len()
     }
 
+    /// Whether `host` has been asked in any round.
+    #[must_use]
+    pub fn has_asked(&self, host: NodeId) -> bool {
+        self.attempt_by_host.contains_key(&host)
+    }
+
     /// Returns the claim to send to `host`. With no `acceptable_gpus`, the claim only keeps a queue position there.
     pub fn build_claim(&mut self, now: Timestamp, host: NodeId, acceptable_gpus: u32) -> Claim {
         let request = RequestId { attempt: *self.attempt_by_host.entry(host).or_default(), ..self.id }.encode();
@@ -194,8 +193,8 @@ impl Waiter {
         ClaimIntent { set_aside: self.set_aside.is_chosen(host), is_probe: self.is_probing }
     }
 
-    /// Records the *details* of an answer: why the host granted nothing, and how far it is from a grant. Older daemons
-    /// send none. Call it before [`Waiter::interpret_answer`].
+    /// Records the *details* of an answer: why the host granted nothing, and how far it is from a grant. Call it
+    /// before [`Waiter::interpret_answer`].
     pub fn record_answer_details(&mut self, now: Timestamp, host: NodeId, details: AnswerDetails) {
         self.set_aside.record_answer(now, host, details);
     }
@@ -215,10 +214,7 @@ impl Waiter {
                 // A request without GPUs may be granted the `JOB_SLOT` bit, which is not a GPU.
                 return Some(ClaimOutcome::Granted(devices & !Claim::JOB_SLOT));
             }
-            Some(ClaimAnswer::Open) => {
-                self.granting_hosts.push(host);
-                return Some(ClaimOutcome::Unreserved);
-            }
+            Some(ClaimAnswer::Open) => BlockReason::Queued(0),
             Some(ClaimAnswer::NotNow(flags)) if flags & RETRY_SOON_BIT != 0 => BlockReason::Settling,
             Some(ClaimAnswer::NotNow(flags)) => BlockReason::Queued(flags & WAITERS_AHEAD_MASK),
             Some(ClaimAnswer::Given(_)) | None if now.since(self.last_claim_at) < timeout => return None,
@@ -248,13 +244,8 @@ impl Waiter {
         }
 
         if self.needs_set_aside && self.host_count > 1 {
-            self.ready_legacy_host_count = 0;
             for host in &hosts {
-                // Record the host as ready. An older daemon has sent no details, and is only counted.
-                let answers_with_details = self.set_aside.record_grant(*host);
-                if !answers_with_details {
-                    self.ready_legacy_host_count += 1;
-                }
+                self.set_aside.record_grant(*host);
             }
             self.set_aside.choose(self.last_claim_at, self.host_count, self.attempt_by_host.len());
             self.got_too_few_grants |= !self.is_probing;
@@ -351,7 +342,7 @@ impl Waiter {
     /// Chooses the hosts for setting aside, and whether the next round probes. Returns true if the probes found enough
     /// hosts ready, so that grants should be requested at once.
     fn plan_next_round(&mut self, now: Timestamp) -> bool {
-        let ready_count = self.set_aside.ready_count() + std::mem::take(&mut self.ready_legacy_host_count);
+        let ready_count = self.set_aside.ready_count();
         let got_too_few_grants = std::mem::take(&mut self.got_too_few_grants);
         let are_enough_hosts_ready = self.is_probing && !got_too_few_grants && ready_count >= self.host_count;
 
@@ -394,6 +385,12 @@ mod tests {
                 Some(ClaimOutcome::Blocked(BlockReason::Silent))
             );
         }
+    }
+
+    #[test]
+    fn open_answer_is_a_refusal() {
+        let outcome = waiter(WaitLimit::None).interpret_answer(at_seconds(0), HOST, Some(ClaimAnswer::Open));
+        assert_eq!(outcome, Some(ClaimOutcome::Blocked(BlockReason::Queued(0))));
     }
 
     #[test]

@@ -222,7 +222,6 @@ impl Job {
                 self.phase = Phase::Claiming { host, claim, poll_interval: (2 * poll_interval).min(POLL_INTERVAL_MAX) };
                 poll_interval
             }
-            Some(ClaimOutcome::Unreserved) => panic!("a current daemon answered Open"),
             Some(ClaimOutcome::Granted(_)) => {
                 let Claim { request, fitting: acceptable_gpus, count, .. } = claim;
                 let (active_gpu_mask, age_seconds) = (0, 0);

@@ -15,8 +15,7 @@ use crate::model::{NodeId, Timestamp};
 /// No host is chosen once too few have been willing for this long, because the willing ones would idle in vain.
 const HOST_SHORTAGE_DURATION_MAX: Duration = Duration::from_secs(10);
 
-/// What the hosts have answered, and which of them are chosen. Older daemons send no `AnswerDetails`, so they are not
-/// listed and never chosen.
+/// What the hosts have answered, and which of them are chosen.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SetAsideHostSelector {
     hosts: BTreeMap<NodeId, CandidateHost>,
@@ -79,12 +78,11 @@ impl SetAsideHostSelector {
         }
     }
 
-    /// Gives `host` a shortfall of zero, because it has granted the request. Returns false, and records nothing, if the
-    /// host has never answered with details.
-    pub fn record_grant(&mut self, host: NodeId) -> bool {
-        let Some(candidate) = self.hosts.get_mut(&host) else { return false };
-        candidate.details.shortfall = Some(0);
-        true
+    /// Gives `host` a shortfall of zero, because it has granted the request.
+    pub fn record_grant(&mut self, host: NodeId) {
+        if let Some(candidate) = self.hosts.get_mut(&host) {
+            candidate.details.shortfall = Some(0);
+        }
     }
 
     pub fn withdraw(&mut self, host: NodeId) {
@@ -97,8 +95,8 @@ impl SetAsideHostSelector {
     /// Chooses up to `count` of the `asked_count` hosts. For a job on one host, a chosen host with shortfall 3 is kept
     /// if another answers 1, but not if it answers 0.
     pub fn choose(&mut self, now: Timestamp, count: usize, asked_count: usize) {
-        // Asked hosts that never sent details are taken for older daemons, which may still grant the request.
-        let legacy_host_count = asked_count.saturating_sub(self.hosts.len());
+        // A host that has not answered yet may still be willing.
+        let unheard_host_count = asked_count.saturating_sub(self.hosts.len());
         let mut candidates = Vec::new();
         for (host, candidate) in &mut self.hosts {
             let was_chosen = std::mem::take(&mut candidate.is_chosen);
@@ -117,7 +115,7 @@ impl SetAsideHostSelector {
             }
         }
 
-        let has_too_few_hosts = candidates.len() + legacy_host_count < count;
+        let has_too_few_hosts = candidates.len() + unheard_host_count < count;
         self.shortage_since = if has_too_few_hosts { Some(self.shortage_since.unwrap_or(now)) } else { None };
         if self.shortage_since.is_some_and(|since| now.since(since) >= HOST_SHORTAGE_DURATION_MAX) {
             return;
