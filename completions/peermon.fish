@@ -788,7 +788,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_sub
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from down" -s u -l user -d 'Log in as USER on hosts given without USER@' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from down" -l ssh-arg -d 'Pass ARG to ssh; repeatable [default: the arguments saved by net up]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from down" -s j -l jobs -d 'Connect to N hosts at a time [default: 16]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from down" -l purge -d 'Also remove the executable, the key and the host list'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from down" -l purge -d 'Also remove the executable, the key, the host list, the history and the drains'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from down" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from down" -s h -l help -d 'Print help'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from add" -s u -l user -d 'Log in as USER on hosts given without USER@' -r -f

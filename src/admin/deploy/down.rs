@@ -40,7 +40,8 @@ pub(crate) fn run(
         console.info(format_args!("{host} is not in the network"));
     }
 
-    let request = RemoteRequest::new(&AgentRequest::Down { client_port: network.client_port() }, REQUEST_TIMEOUT);
+    let down = AgentRequest::Down { client_port: network.client_port(), should_delete_state: purge };
+    let request = RemoteRequest::new(&down, REQUEST_TIMEOUT);
     let outcomes = send_to_all_hosts(&hosts, &request, &transport, "stopping", console)?;
     let failed_hosts = failed_hosts_with_errors(&outcomes);
     for (host, error) in &failed_hosts {
@@ -83,7 +84,7 @@ pub(crate) fn run(
         // Purge last: hosts may share the executable, which is needed to stop the daemons.
         purge_hosts(&hosts, &transport, console)?;
         data_dir.remove_network_and_key();
-        console.info("removed the deployed program, the cluster key and the host list");
+        console.info("removed the deployed program, the cluster key, the host list and the history");
     }
 
     drop(lock);

@@ -25,8 +25,12 @@ pub(crate) enum AgentRequest {
     Meet { client_port: Port, members: Vec<NamedHost>, patience_seconds: u64 },
     /// Show the last lines of the daemon's log.
     Logs { client_port: Option<Port>, lines: u32 },
-    /// Stop the daemon and remove its runtime files.
-    Down { client_port: Option<Port> },
+    /// Stop the daemon and remove its runtime files. Its history and drain stay, unless `should_delete_state` is set.
+    Down {
+        client_port: Option<Port>,
+        #[serde(default)]
+        should_delete_state: bool,
+    },
     /// Remove the executable, the key and the machines file.
     Purge,
 }

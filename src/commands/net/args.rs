@@ -120,7 +120,7 @@ pub struct DownArgs {
     /// Stop only these hosts and remove them from the network [default: stop all]
     #[arg(value_name = "[USER@]HOST")]
     pub hosts: Vec<HostList<SshHost>>,
-    /// Also remove the executable, the key and the host list
+    /// Also remove the executable, the key, the host list, the history and the drains
     #[arg(long, conflicts_with = "hosts")]
     pub purge: bool,
     /// SSH options.

@@ -55,8 +55,8 @@ fn down_command_identifies_daemon_by_pid_and_start_time() {
     assert!(down.stderr.contains("stopped 1 daemon"), "{down:?}");
     assert_eq!(lab.daemons(1, "ada").len(), 1);
     assert_eq!(
-        lab.stdout_on(1, "ls -I '5002.history*' /home/ada/.local/state/peermon/node1"),
-        "5002.lock\n5002.log\n5002.pid\n5002.sock\n5002.sshd\n"
+        lab.stdout_on(1, "ls -I '*.history*' /home/ada/.local/state/peermon/node1"),
+        "22728.sshd\n5002.lock\n5002.log\n5002.pid\n5002.sock\n5002.sshd\n"
     );
     lab.stdout_on(1, &format!("kill -0 {}", bystander.trim()));
 }

@@ -1,6 +1,7 @@
 //! The lifecycle of a private network: `up`, repeated `up`, upgrades, `status`, `logs`, `add` and `down`.
 
 use super::ssh_lab::{Homes, SshLab};
+use crate::support::wait::{ensure, eventually};
 
 /// The user's deployment directory, and the per-host runtime directory.
 const NET_DIR: &str = "/home/ada/.local/share/peermon/net";
@@ -88,6 +89,30 @@ fn up_and_down_commands_are_idempotent() {
     }
     assert_eq!(lab.workstation.stdout_of("ls -A /home/ada/.local/share/peermon/net"), "lock\n");
     assert_eq!(lab.run_as("ada", "peermon net down").stderr, "peermon net: no network to stop\n");
+}
+
+#[test]
+fn history_and_drains_last_until_purge() {
+    let Some(lab) = SshLab::new(2, Homes::Separate) else { return };
+    let is_drained = |port: u32| {
+        let query = format!("ssh node1 {NET_DIR}/bin/peermon query -p {port} --self --all --json");
+        lab.stdout_as("ada", &query).contains("new disk")
+    };
+    lab.stdout_as("ada", "peermon net up node1 node2");
+    lab.stdout_as("ada", &format!("ssh node1 {NET_DIR}/bin/peermon drain -p {CLIENT_PORT} --reason \"'new disk'\""));
+
+    lab.stdout_as("ada", "peermon net down");
+    lab.stdout_on(2, &format!("test -s {RUNTIME_DIR}/{CLIENT_PORT}.history"));
+    lab.stdout_as("ada", "peermon net up");
+    eventually(|| ensure(is_drained(CLIENT_PORT), "the drain is lost"));
+
+    lab.stdout_as("ada", "peermon net up --port 5000 --client-port 5002");
+    eventually(|| ensure(is_drained(5002), "the drain did not follow the port"));
+
+    lab.stdout_as("ada", "peermon net down && peermon net down --purge");
+    for host in [1, 2] {
+        lab.stdout_on(host, "test ! -e /home/ada/.local/state");
+    }
 }
 
 /// Makes a host look as if another version had deployed it: the executable and the daemon's record both report

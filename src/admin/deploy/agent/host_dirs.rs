@@ -29,6 +29,10 @@ use crate::os::process::privileges;
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The extensions of a daemon's files, which are named after its client port. The state files outlast the daemon.
+const RUNTIME_EXTENSIONS: [&str; 5] = ["sock", "lock", "pid", "log", "log.old"];
+const STATE_EXTENSIONS: [&str; 6] = ["history", "history.new", "history.previous", "history.aside", "drained", "sshd"];
+
 /// The deployment's directories on this host.
 pub(crate) struct HostDirs {
     pub data_dir: DataDir,
@@ -135,15 +139,36 @@ impl HostDirs {
         Ok(StatusSummary::new(status, shared_accounts))
     }
 
-    /// Removes a stopped daemon's record and runtime files. The files of its port stay if another daemon holds their
-    /// lock.
+    /// Hands a stopped daemon's history and drain to its successor on another client port.
+    pub fn move_state_files(&self, old_port: Port, new_port: Port) -> Result<(), AgentError> {
+        for extension in STATE_EXTENSIONS {
+            for old_path in self.find_owned_runtime_files(format!("{old_port}.{extension}")) {
+                let new_path = old_path.with_file_name(format!("{new_port}.{extension}"));
+                if !new_path.exists() {
+                    fs::rename(&old_path, new_path)
+                        .map_err(|error| AgentError::new("write", format_args!("{}: {error}", old_path.display())))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes a stopped daemon's record and runtime files.
     pub fn remove_runtime_files(&self, client_port: Port) {
+        self.remove_files(client_port, &RUNTIME_EXTENSIONS);
+    }
+
+    /// Also removes its history and drain.
+    pub fn remove_all_files(&self, client_port: Port) {
+        self.remove_files(client_port, &[&RUNTIME_EXTENSIONS[..], &STATE_EXTENSIONS].concat());
+    }
+
+    /// The files of the port stay if another daemon holds their lock.
+    fn remove_files(&self, client_port: Port, extensions: &[&str]) {
         for dir in self.runtime_dirs.iter().filter(|dir| privileges::is_owned_by_current_user(dir)) {
             let path_with_extension = |extension: &str| dir.join(format!("{client_port}.{extension}"));
             if let Ok(Some(_lock)) = lock::try_acquire(&path_with_extension("lock")) {
-                let history = ["history", "history.new", "history.previous", "history.aside"];
-                for extension in ["sock", "lock", "pid", "log", "log.old", "drained", "sshd"].into_iter().chain(history)
-                {
+                for extension in extensions {
                     let _ = fs::remove_file(path_with_extension(extension));
                 }
             }

@@ -77,13 +77,19 @@ fn handle_request(host_dirs: &HostDirs, request: AgentRequest) -> Result<AgentRe
         AgentRequest::Logs { client_port, lines } => {
             AgentReply::Log(logs::read_tail(host_dirs, client_port, lines as usize)?)
         }
-        AgentRequest::Down { client_port } => {
+        AgentRequest::Down { client_port, should_delete_state } => {
             let live_record = host_dirs.running_daemon(client_port);
             if let Some(record) = &live_record {
                 record.stop()?;
             }
-            if let Some(stored_record) = live_record.as_ref().or(host_dirs.stored_record().as_ref()) {
-                host_dirs.remove_runtime_files(stored_record.daemon.ports.client);
+
+            let stored_record = host_dirs.stored_record();
+            let recorded_port =
+                live_record.as_ref().or(stored_record.as_ref()).map(|record| record.daemon.ports.client);
+            if should_delete_state && let Some(port) = recorded_port.or(client_port) {
+                host_dirs.remove_all_files(port);
+            } else if let Some(port) = recorded_port {
+                host_dirs.remove_runtime_files(port);
             }
             AgentReply::Ended(live_record.is_some())
         }

@@ -63,6 +63,7 @@ pub(crate) fn start(host_dirs: &HostDirs, spec: DaemonSpec) -> Result<StatusSumm
             if let Some(record) = outdated {
                 record.stop()?;
                 if record.daemon.ports.client != port {
+                    host_dirs.move_state_files(record.daemon.ports.client, port)?;
                     host_dirs.remove_runtime_files(record.daemon.ports.client);
                 }
             }
