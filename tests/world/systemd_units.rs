@@ -110,3 +110,11 @@ fn reload_reaches_daemon_with_drop_in_options() {
     let Some(output) = Container::default().run(include_str!("systemd_units/reload.sh")) else { return };
     assert!(output.ends_with("the label is applied\n"), "{output}");
 }
+
+#[test]
+fn init_script_hands_over_to_systemd() {
+    let sysv = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/sysv");
+    let container = Container { files: &[&sysv], ..Container::default() };
+    let Some(output) = container.run(include_str!("systemd_units/init_script.sh")) else { return };
+    assert!(output.ends_with("finished\n"), "{output}");
+}
