@@ -111,6 +111,8 @@ eventually all_closed
 last_used 7
 same "$(ssh lab hostname)" node2
 eventually all_closed
+# Until its recent load has fallen, node1 ties with node2.
+eventually matches 'name == node1 && recent_load < 15'
 last_used 9
 same "$(ssh lab hostname)" node1
 ssh -fNM -S master lab
@@ -159,6 +161,58 @@ same "$(ssh lab hostname)" node1
 ssh -fN lab
 on node1 ip link set lan down
 same "$(ssh lab hostname)" node2
+"#);
+}
+
+#[test]
+fn long_queue_stays_on_slow_host() {
+    run(r#"
+on node1 python3 -c '
+import socket, time
+server = socket.create_server(("10.7.0.1", 99))
+print(flush=True)
+while True:
+    connection = server.accept()[0]
+    time.sleep(3)
+    connection.sendall(b"SSH-2.0-slow\n")
+    connection.close()' >listening &
+eventually test -s listening
+same "$(gate connect --ssh-port 99 </dev/null)" SSH-2.0-slow
+
+# node2 would be the better choice. The queue takes 72 seconds, which is longer than the wait for one holder of the lock.
+start_sshd node2 -p 99
+drain node3
+set_load node1 90
+eventually ranked node2 node1
+touch banners
+for _ in {1..24}; do gate connect --ssh-port 99 </dev/null >>banners & connections+=($!); done
+wait "${connections[@]}"
+same "$(sort banners | uniq -c | xargs)" '24 SSH-2.0-slow'
+"#);
+}
+
+#[test]
+fn stuck_connection_moves_no_other() {
+    run(r#"
+set_up_alias
+same "$(ssh lab hostname)" node1
+set_load node1 90
+eventually ranked node2 node3 node1
+exec 9<$STATE/*/lock
+flock 9
+same "$(seq 3 | xargs -P3 -I{} ssh lab hostname | xargs)" 'node1 node1 node1'
+"#);
+}
+
+#[test]
+fn queued_connections_leave_hung_host_together() {
+    run(r#"
+set_up_alias --random
+first=$(ssh lab hostname)
+signal_sshd STOP "$first"
+seq 6 | xargs -P6 -I{} ssh lab hostname >hosts
+same "$(uniq -c hosts | awk '{ print $1 }')" 6
+omits "$first" cat hosts
 "#);
 }
 

@@ -33,7 +33,8 @@ pub(crate) struct StickyHostLease(Flock<File>);
 impl StickyHostLease {
     pub(super) fn acquire(file: File) -> io::Result<Self> {
         file.set_modified(SystemTime::now())?;
-        Flock::lock(file, FlockArg::LockSharedNonblock).map(Self).map_err(|(_, errno)| errno.into())
+        // Another connection may lock the file for an instant, to find out whether any is open.
+        Flock::lock(file, FlockArg::LockShared).map(Self).map_err(|(_, errno)| errno.into())
     }
 
     /// Holds the lease while `work` runs.

@@ -162,6 +162,9 @@ impl<'a> HostChooser<'a> {
         if is_new_host || self.should_reselect_host {
             self.console.info(format_args!("using {}", host.name));
         }
+        if is_new_host && !store.is_locked() {
+            self.console.warn("another connection is stuck while choosing, and may reach a different host");
+        }
 
         let warn = |error: &io::Error| {
             let path = store.host_file();

@@ -3,17 +3,21 @@
 //!
 //! | File | Purpose |
 //! | --- | --- |
-//! | `lock` | Locked while a process chooses, so that simultaneous connections agree |
+//! | `lock` | Locked while a process chooses, so that simultaneous connections agree. Each holder touches it. |
 //! | `host` | `NAME ADDRESS`; further words are ignored |
 //! | `open.NAME` | Each connection holds a shared lock on it. Its modification time is the last use. |
 
 use std::fs::{self, File};
 use std::io;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use nix::fcntl::AT_FDCWD;
+use nix::sys::stat::UtimensatFlags::NoFollowSymlink;
+use nix::sys::stat::utimensat;
+use nix::sys::time::TimeSpec;
 use sha2::{Digest, Sha256};
 
 use super::lease::StickyHostLease;
@@ -22,7 +26,7 @@ use crate::model::{HostName, HostView};
 use crate::os::fs::lock::{self, Lock};
 use crate::os::fs::{atomic_file, nfs};
 
-/// Longer than probing overloaded hosts takes. After that, the lock's holder is probably suspended.
+/// How long to wait for one holder of the lock. Probing overloaded hosts takes less, so that holder is probably suspended.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -34,10 +38,11 @@ pub(super) struct SavedHostChoice {
     pub idle_time: Option<Duration>,
 }
 
-/// Exclusive access to one choice.
+/// Access to one choice.
 pub(super) struct HostChoiceStore {
     directory: PathBuf,
-    _lock: Lock,
+    /// `None` after [`LOCK_TIMEOUT`]. The stored host still applies then.
+    lock: Option<Lock>,
 }
 
 impl HostChoiceStore {
@@ -52,14 +57,12 @@ impl HostChoiceStore {
         let path = directory.join("lock");
         atomic_file::create_parent_dirs(&path)?;
 
-        let start = Instant::now();
-        while start.elapsed() < LOCK_TIMEOUT {
-            if let Some(lock) = lock::try_acquire(&path)? {
-                return Ok(Self { directory, _lock: lock });
-            }
-            thread::sleep(LOCK_POLL_INTERVAL);
-        }
-        Err(io::Error::new(io::ErrorKind::TimedOut, "locked by another process"))
+        Ok(Self { lock: wait_for_lock(&path)?, directory })
+    }
+
+    /// Whether other connections wait for this one's choice.
+    pub fn is_locked(&self) -> bool {
+        self.lock.is_some()
     }
 
     pub fn host_file(&self) -> PathBuf {
@@ -99,4 +102,26 @@ impl HostChoiceStore {
             File::options().read(true).append(true).create(true).open(self.lease_file(&host.name))?,
         )
     }
+}
+
+/// Waits as long as the lock changes hands. If a whole queue gave up at once, sshd would drop some of its connections
+/// (`MaxStartups`), and those would move to another host.
+fn wait_for_lock(path: &Path) -> io::Result<Option<Lock>> {
+    let mut last_touch = None;
+    let mut holder_since = Instant::now();
+    while holder_since.elapsed() < LOCK_TIMEOUT {
+        if let Some(lock) = lock::try_acquire(path)? {
+            // A failure only makes the others give up sooner.
+            let _ = utimensat(AT_FDCWD, path, &TimeSpec::UTIME_NOW, &TimeSpec::UTIME_NOW, NoFollowSymlink);
+            return Ok(Some(lock));
+        }
+
+        let touch = Some(fs::metadata(path)?.modified()?);
+        if touch != last_touch {
+            last_touch = touch;
+            holder_since = Instant::now();
+        }
+        thread::sleep(LOCK_POLL_INTERVAL);
+    }
+    Ok(None)
 }
