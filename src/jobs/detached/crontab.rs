@@ -1,14 +1,16 @@
-//! Reads and extends the user's crontab. A reboot ends the process that starts waiting jobs, and an `@reboot` line that
+//! Reads and edits the user's crontab. A reboot ends the process that starts waiting jobs, and an `@reboot` line that
 //! runs `peermon jobs` starts it again.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, Read, Write};
+use std::path::Path;
 use std::process::Command;
 
 use super::queue::Queue;
 use crate::cli::console::Console;
 use crate::launch::ssh::deadline::{self, SshRunError};
 use crate::os::process::tool;
+use crate::os::shell;
 
 /// A queue of this length is probably left unattended.
 const HINT_JOBS_MIN: usize = 20;
@@ -32,19 +34,49 @@ impl Crontab {
     }
 
     pub fn resumes_jobs(&self) -> bool {
-        String::from_utf8_lossy(&self.0).lines().any(|line| {
-            line.trim_start().starts_with("@reboot") && line.replace(['\'', '"'], "").contains("peermon jobs")
+        String::from_utf8_lossy(&self.0).lines().any(|line| is_resume_line(line) && missing_program(line).is_none())
+    }
+
+    /// A line whose peermon is gone, and the same line with `program` in its place.
+    pub fn repair(&self, program: &Path) -> Option<(String, String)> {
+        let lines = self.0.split(|byte| *byte == b'\n').filter_map(|line| str::from_utf8(line).ok());
+        lines.filter(|line| is_resume_line(line)).find_map(|line| {
+            let old_command = format!("{} jobs", missing_program(line)?);
+            let new_command = format!("{} jobs", shell::quote_path(program));
+            Some((line.to_owned(), line.replace(&old_command, &new_command)))
         })
     }
 
-    pub fn append(self, line: &str) -> io::Result<()> {
-        let Self(mut text) = self;
-        if text.last().is_some_and(|byte| *byte != b'\n') {
-            text.push(b'\n');
+    /// Writes `line` in place of `old_line`, or else at the end.
+    pub fn write_line(&self, line: &str, old_line: Option<&str>) -> io::Result<()> {
+        let mut lines: Vec<&[u8]> = self.0.split(|byte| *byte == b'\n').collect();
+        lines.pop_if(|last| last.is_empty());
+        match lines.iter_mut().find(|existing| Some(**existing) == old_line.map(str::as_bytes)) {
+            Some(existing) => *existing = line.as_bytes(),
+            None => lines.push(line.as_bytes()),
         }
-        writeln!(text, "{line}")?;
+
+        let mut text = lines.join(&b'\n');
+        text.push(b'\n');
         run_crontab("-", text).map(drop)
     }
+}
+
+fn is_resume_line(line: &str) -> bool {
+    line.trim_start().starts_with("@reboot") && line.replace(['\'', '"'], "").contains("peermon jobs")
+}
+
+/// The program of `peermon jobs`, as `line` spells it, if that is an absolute path which does not exist. A path that
+/// the shell would expand cannot be checked.
+fn missing_program(line: &str) -> Option<String> {
+    let words = shlex::split(line)?;
+    let path = &words.windows(2).find(|pair| pair[0].ends_with("/peermon") && pair[1] == "jobs")?[0];
+    if !path.starts_with('/') || path.contains(['$', '`', '*', '?', '[', ';']) || fs::exists(path).unwrap_or(true) {
+        return None;
+    }
+
+    let spellings = [shell::quote(path), format!("'{path}'"), format!("\"{path}\"")];
+    spellings.into_iter().find(|spelling| line.contains(&format!("{spelling} jobs")))
 }
 
 /// Suggests the `@reboot` line when this host's queue is long for the first time.

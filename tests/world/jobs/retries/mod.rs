@@ -50,6 +50,11 @@ fn crontab_line_resumes_retries() {
 }
 
 #[test]
+fn crontab_line_follows_the_program() {
+    run("crontab_line_follows_the_program");
+}
+
+#[test]
 fn long_queue_gets_one_hint() {
     run("long_queue_gets_one_hint");
 }

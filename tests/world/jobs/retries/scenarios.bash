@@ -161,6 +161,25 @@ crontab_line_resumes_retries() {
     test ! -e "$RECORDS/$id/shown"
 }
 
+crontab_line_follows_the_program() {
+    local line program
+    start_ada_network 1
+    # shellcheck disable=SC2088 # cron's shell expands it
+    for program in peermon '~/bin/peermon' '/home/$LOGNAME/bin/peermon' /mnt/peermon; do
+        line="@reboot $program jobs"
+        echo "$line" | install -o ada -m 600 /dev/stdin "$ADA/crontab"
+        prepare y
+        same "$(<"$ADA/crontab")" "$line"
+    done
+
+    for program in /gone/peermon "'/home of ada/peermon'"; do
+        printf '%s\n' '# mine' "@reboot backup; $program jobs --json >/dev/null" '@daily /gone/peermon jobs' >"$ADA/crontab"
+        prepare y
+        grep -q 'whose program is gone' screen
+        same "$(paste -sd'|' "$ADA/crontab")" '# mine|@reboot backup; /mnt/peermon jobs --json >/dev/null|@daily /gone/peermon jobs'
+    done
+}
+
 long_queue_gets_one_hint() {
     start_ada_network 1
     for _ in {1..25}; do submit --gpu 1 -- ./job; done 2>errors
