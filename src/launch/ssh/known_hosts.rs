@@ -55,6 +55,14 @@ impl HostNames {
             Self::Patterns(list) => matches_patterns(list.split(','), name),
         }
     }
+
+    /// Like [`Self::contains`], but wildcards do not count.
+    fn spells_out(&self, name: &str) -> bool {
+        match self {
+            Self::Hashed { .. } => self.contains(name),
+            Self::Patterns(list) => list.split(',').any(|pattern| pattern == name),
+        }
+    }
 }
 
 /// The files that have been read so far.
@@ -75,6 +83,15 @@ impl KnownHosts {
             }
         }
         Ok(entries)
+    }
+
+    /// Whether a host key is recorded for exactly this name. Like ssh, it ignores a file that it cannot read.
+    pub fn has_own_key(&mut self, name: &str, config: &EffectiveConfig) -> bool {
+        let name = name.to_ascii_lowercase();
+        config.known_hosts_files.iter().any(|file| {
+            let lines = self.lines(file).unwrap_or_default();
+            lines.iter().any(|(names, entry)| entry.role == KeyRole::Host && names.spells_out(&name))
+        })
     }
 
     /// The keys that `file` revokes for any name.

@@ -22,10 +22,12 @@ struct Home {
 }
 
 impl Home {
-    /// `install` asks ssh about the alias. A wrapper makes ssh read this home's configuration instead of the account's.
+    /// `install` asks ssh about the alias. A wrapper makes ssh read this home's configuration and known hosts instead of
+    /// the account's.
     fn new() -> Self {
         let sandbox = Sandbox::new();
-        sandbox.write_script("home-ssh", r#"exec ssh -F "$HOME/.ssh/config" "$@""#);
+        let known_hosts = r#"-o "UserKnownHostsFile=\"$HOME/known_hosts\"" -o GlobalKnownHostsFile=/dev/null"#;
+        sandbox.write_script("home-ssh", &format!(r#"exec ssh -F "$HOME/.ssh/config" {known_hosts} "$@""#));
         Self { sandbox }
     }
 
@@ -112,17 +114,82 @@ fn resolved_destination(output: &str) -> (String, String) {
     (value("hostname"), value("hostkeyalias"))
 }
 
-#[test]
-fn new_alias_warns_of_replaced_host_name() {
-    let home = Home::with_config(b"Host lab\n  HostName h003\nHost Big\n  HostName %h.example.edu\n");
-    let Some(home) = home.install_or_skip("--name Big") else { return };
+const HOST_KEY: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
 
-    let warning = home.try_ssh_config("install").expect_success().stderr;
-    for text in ["warning: ", "instead of h003", "'peermon ssh-config remove --name lab'", "with --name"] {
-        assert!(warning.contains(text), "{warning}");
+/// A home with this ssh configuration, whose known-hosts file has a key for `known_names`.
+fn home_knowing(config: &str, known_names: &str) -> Home {
+    let home = Home::with_config(config.as_bytes());
+    fs::write(home.sandbox.home.path().join("known_hosts"), format!("{known_names} {HOST_KEY}\n")).unwrap();
+    home
+}
+
+#[test]
+fn new_alias_refuses_name_in_use() {
+    for (config, known_names, host) in [
+        ("Host lab\n HostName h003\n", "other", "h003"),
+        ("Host lab\n HostName lab.example.edu\n", "lab.example.edu", "lab.example.edu"),
+        ("HostName %h.example.edu\n", "LAB.example.edu,192.0.2.1", "lab.example.edu"),
+        ("Host lab\n Port 2222\n", "[lab]:2222", "known host lab"),
+        ("Host lab\n HostKeyAlias box\n", "box", "known host lab"),
+        ("", "lab", "known host lab"),
+        ("", "|1|MDEyMzQ1Njc4OWFiY2RlZmdoaWo=|6Fckj5pt4DVq4LAGvghLmMyNhHU=", "known host lab"),
+    ] {
+        let Some(home) = home_knowing(config, known_names).install_or_skip("--name free") else { return };
+        let files = home.files();
+        check_failure(&home.try_ssh_config("install"), 2, host, "--name");
+        assert_eq!(home.files(), files);
     }
-    home.run_ssh_config("install");
-    home.run_ssh_config("remove --name lab");
+}
+
+#[test]
+fn new_alias_accepts_unused_name() {
+    for (config, known_names) in [
+        ("Host lab\n User ada\n Port 2222\n", "lab2,lab.example.edu"),
+        ("HostName %h.example.edu\n", "node1.example.edu"),
+        ("HostName %h.example.edu\n", "*.example.edu"),
+        ("HostKeyAlias cluster\n", "cluster"),
+        ("", "@cert-authority lab"),
+    ] {
+        let Some(home) = home_knowing(config, known_names).install_or_skip("") else { return };
+        for arguments in ["install --sticky", "remove", "install"] {
+            home.run_ssh_config(arguments);
+        }
+    }
+}
+
+#[test]
+fn installed_alias_keeps_its_name() {
+    let Some(home) = home_knowing("", "other").install_or_skip("") else { return };
+    fs::write(home.sandbox.home.path().join("known_hosts"), format!("lab {HOST_KEY}\n")).unwrap();
+    home.run_ssh_config("install --sticky");
+}
+
+#[test]
+fn alias_outlives_its_program() {
+    let Some(home) = Home::new().install_or_skip("--no-probe") else { return };
+    let daemon = FakeDaemon::with_hosts(vec![host("idle")]);
+    let drop_in = home.ssh_path("peermon/lab.conf");
+    let program = fs::canonicalize(crate::command::binary()).unwrap();
+    let text = fs::read_to_string(&drop_in).unwrap();
+    fs::write(&drop_in, text.replace(program.to_str().unwrap(), "/nonexistent/peermon")).unwrap();
+
+    // This PATH has no peermon, whatever the machine has installed.
+    let bin = home.sandbox.home.path().join("only");
+    fs::create_dir(&bin).unwrap();
+    let search_path = std::env::var_os("PATH").unwrap();
+    for tool in ["sh", "ssh", "mv"] {
+        let mut paths = std::env::split_paths(&search_path).map(|dir| dir.join(tool));
+        symlink(paths.find(|path| path.exists()).unwrap(), bin.join(tool)).unwrap();
+    }
+    let run_ssh = || Outcome::from(home.ssh_command(&daemon, "-G lab").env("PATH", &bin).output().unwrap());
+
+    let outcome = run_ssh();
+    assert!(outcome.stderr.contains("repeat its peermon ssh-config install"), "{outcome:?}");
+
+    symlink(program, bin.join("peermon")).unwrap();
+    let outcome = run_ssh();
+    assert_eq!(resolved_destination(&outcome.stdout).1, "idle", "{outcome:?}");
+    assert!(!outcome.stderr.contains("peermon"), "{outcome:?}");
 }
 
 #[test]
@@ -136,7 +203,7 @@ fn new_alias_must_not_hide_a_member() {
         check_failure(&home.try_ssh_config(&options(name)), 2, "jobs of h003.lab.test", "--name");
         assert_eq!(home.files(), BTreeSet::new());
     }
-    assert!(home.try_ssh_config(&options("gate")).expect_success().stderr.contains("instead of gate"));
+    check_failure(&home.try_ssh_config(&options("gate")), 2, "jobs of gate", "--name");
     home.run_ssh_config(&options("h003.other.test"));
 
     // An alias that was installed without a daemon can be changed and removed.
@@ -162,7 +229,7 @@ fn install_prepends_include_and_is_idempotent() {
     );
     assert_eq!(fs::read(home.ssh_path("config.before-peermon")).unwrap(), text);
     let drop_in = fs::read_to_string(home.ssh_path("peermon/lab.conf")).unwrap();
-    assert!(drop_in.contains("\nMatch originalhost lab exec \"exec '/") && drop_in.contains(" '-c'\"\n"), "{drop_in}");
+    assert!(drop_in.contains("\nMatch originalhost lab exec \"") && drop_in.contains(" '-c'\"\n"), "{drop_in}");
 
     let (files, change_time) = (home.files(), fs::metadata(home.config_path()).unwrap().ctime_nsec());
     home.run_ssh_config("install --name lab -c");
@@ -483,6 +550,7 @@ fn included_config_file_is_private_under_any_umask() {
     for case in ["new file", "left by an earlier release"] {
         let mut install = home.sandbox.program("sh", "-c");
         install.arg(r#"umask 002; exec "$0" ssh-config install"#).arg(crate::command::binary());
+        install.env("PEERMON_SSH", home.sandbox.home.path().join("home-ssh"));
         assert!(install.status().unwrap().success());
         assert_eq!(fs::metadata(&drop_in).unwrap().mode() & 0o777, 0o600, "{case}");
         fs::set_permissions(&drop_in, Permissions::from_mode(0o664)).unwrap();

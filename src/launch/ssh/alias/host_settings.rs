@@ -45,7 +45,7 @@ const TRUST_KEYWORDS: [&str; 5] =
     ["stricthostkeychecking", "verifyhostkeydns", "gssapidelegatecredentials", "gssapikeyexchange", "gssapitrustdns"];
 
 /// A destination that matches no `Host` block but `*`.
-const UNCONFIGURED_NAME: &str = "0-unconfigured";
+pub(super) const UNCONFIGURED_NAME: &str = "0-unconfigured";
 
 /// How the calling ssh reaches one host.
 #[derive(Clone)]

@@ -34,17 +34,11 @@ pub(crate) use directory::ssh_safe_path;
 pub(crate) fn install(args: &AliasOptions, console: &Console) -> Result<Exit, Failure> {
     let query = check_options(&args.choose, &args.client, console)?;
     let directory = SshDirectory::for_current_user()?;
-    let name = &args.name;
-    let is_installed = nfs::exists(&directory.drop_in_path(name));
-    let hidden_host = if is_installed { None } else { name_conflicts::find_hidden_host(name, &query)? };
+    if !nfs::exists(&directory.drop_in_path(&args.name)) {
+        name_conflicts::require_unused_name(&args.name, &query)?;
+    }
 
     write_alias(&directory, args)?;
-    if let Some(host) = hidden_host {
-        console.warn(format_args!(
-            "'ssh {name}' now goes to the best host instead of {host}; to undo that, run 'peermon ssh-config remove \
-             --name {name}' and choose another alias with --name"
-        ));
-    }
     Ok(Exit::Success)
 }
 
@@ -111,24 +105,31 @@ pub(super) fn executable_path() -> Result<PathBuf, Failure> {
 
 /// ssh tests `originalhost` first, so it runs peermon only for the alias. The inner `exec` replaces the shell, which
 /// makes ssh the parent of peermon. That is how peermon identifies the ssh process that the pick is for.
+///
+/// Once this executable is gone, as when a package replaces a private installation, the alias uses the one in `PATH`.
+/// The command must also work in tcsh and fish, because ssh runs it in the user's shell.
 fn drop_in_text(directory: &SshDirectory, args: &AliasOptions) -> Result<String, Failure> {
     let peermon_path = executable_path()?;
     let peermon_path = ssh_safe_path(&peermon_path)?;
-    let ssh_dir = ssh_safe_path(directory.path())?;
-    let mut command = vec![format!("'{peermon_path}' ssh-config pick --folder '{ssh_dir}'")];
+    let mut pick = format!("ssh-config pick --folder '{}'", ssh_safe_path(directory.path())?);
     // The options after `peermon ssh-config install`.
     for arg in env::args_os().skip(3) {
-        command.push(format!("'{}'", ssh_safe_path(Path::new(&arg))?));
+        pick += &format!(" '{}'", ssh_safe_path(Path::new(&arg))?);
     }
 
     let name = &args.name;
+    let repair = format!("the alias {name} cannot find peermon: repeat its peermon ssh-config install command");
+    let command = format!(
+        "test -x '{peermon_path}' && exec '{peermon_path}' {pick}; \
+         sh -c 'command -v peermon >/dev/null || echo {repair} >&2'; exec peermon {pick}"
+    );
+
     let host_choices_path = directory.host_choices_dir();
     let host_choices_path = ssh_safe_path(&host_choices_path)?;
     Ok(format!(
         "# Written by peermon ssh-config install. Undo with peermon ssh-config remove.\n\
          # The command writes the name and login settings of the best host to the included file.\n\
-         Match originalhost {name} exec \"exec {}\"\n    Include \"{host_choices_path}/{name}:*\"\n",
-        command.join(" ")
+         Match originalhost {name} exec \"{command}\"\n    Include \"{host_choices_path}/{name}:*\"\n"
     ))
 }
 
