@@ -46,6 +46,9 @@ pub(crate) struct JobReport {
     pub is_host_out_of_memory: bool,
     #[serde(default)]
     pub may_leave_container: bool,
+    /// Whether the job was cancelled on this host, which the coordinator of several hosts cannot see otherwise.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_cancelled: bool,
 }
 
 impl JobReport {
@@ -56,6 +59,7 @@ impl JobReport {
             intervention: self.intervention.max(other.intervention),
             is_host_out_of_memory: self.is_host_out_of_memory || other.is_host_out_of_memory,
             may_leave_container: self.may_leave_container || other.may_leave_container,
+            is_cancelled: self.is_cancelled || other.is_cancelled,
         }
     }
 
@@ -64,12 +68,12 @@ impl JobReport {
         if self.may_leave_container {
             prepend_message(end, CONTAINER_WARNING);
         }
-        let Some(intervention) = self.intervention else { return };
-
-        if intervention == Intervention::Administrator {
+        if self.is_cancelled || self.intervention == Some(Intervention::Administrator) {
             end.state = JobState::Cancelled;
         }
-        prepend_message(end, &intervention.explain(self.is_host_out_of_memory));
+        if let Some(intervention) = self.intervention {
+            prepend_message(end, &intervention.explain(self.is_host_out_of_memory));
+        }
     }
 }
 
@@ -97,12 +101,19 @@ mod tests {
             intervention: Some(Intervention::OomKill),
             is_host_out_of_memory: true,
             may_leave_container: true,
+            is_cancelled: true,
         };
 
         assert_eq!(transmit::<ResourceUsage>(&report), usage);
         assert_eq!(
             transmit::<JobReport>(&usage),
-            JobReport { usage, intervention: None, is_host_out_of_memory: false, may_leave_container: false }
+            JobReport {
+                usage,
+                intervention: None,
+                is_host_out_of_memory: false,
+                may_leave_container: false,
+                is_cancelled: false
+            }
         );
     }
 }

@@ -166,10 +166,15 @@ pub(crate) fn supervise() -> io::Result<()> {
     supervisor.spawn_child_reaper();
 
     supervisor.run();
-    // At a shutdown, systemd may signal the command first. Wait for our own signal, so that the job is recorded as
-    // lost.
-    if detached_job.is_some() && RECEIVED_SIGNAL.get().is_none() && supervisor.may_unit_be_stopping() {
+    // At a shutdown, systemd may signal the command first. Wait for our own signal if it would change the result.
+    let has_exited_with_zero = supervisor.end == Some(JobEnd::Exited(0));
+    let would_signal_matter = detached_job.is_some() || has_exited_with_zero;
+    if would_signal_matter && RECEIVED_SIGNAL.get().is_none() && supervisor.may_unit_be_stopping() {
         thread::sleep(UNIT_SIGNAL_DELAY);
+    }
+    // A job that was stopped has not succeeded, even if its command answers TERM with 0.
+    if has_exited_with_zero && termination_signal().is_some() {
+        supervisor.end = Some(JobEnd::Exited(128 + SIGTERM));
     }
     supervisor.descendants.stop_cleanup_watchdog();
 
@@ -317,10 +322,6 @@ impl Supervisor {
         if self.has_reached_time_limit && self.spec.version >= 2 {
             self.end = Some(JobEnd::TimeLimit);
         }
-        // Root cancels a job only on this host. Report a failure, so that the caller ends the job on its other hosts.
-        if self.intervention == Some(Intervention::Administrator) && self.end == Some(JobEnd::Exited(0)) {
-            self.end = Some(JobEnd::Exited(128 + SIGTERM));
-        }
     }
 
     /// Records an out-of-memory kill or root's cancellation and tells the user, unless an equal or graver one is known.
@@ -347,6 +348,7 @@ impl Supervisor {
             intervention: self.intervention,
             is_host_out_of_memory: self.is_host_out_of_memory,
             may_leave_container: self.may_leave_container,
+            is_cancelled: termination_signal() == Some(CANCEL_SIGNAL),
         })
     }
 
