@@ -20,7 +20,7 @@ use crate::jobs::lookup::select::{self, Scope, Selection};
 use crate::jobs::lookup::session::{JobSession, JobSnapshot};
 use crate::jobs::lookup::survey::Job;
 use crate::jobs::lookup::{NO_JOB_IN_STATE_MESSAGE, deferred_cancel, is_recent, omissions, other_users, watch};
-use crate::jobs::records::{JobStore, rerun_id};
+use crate::jobs::records::{EndRecord, JobStore, rerun_id};
 use crate::jobs::sweep::AvoidedHosts;
 use crate::model::job::{JobId, JobState};
 use crate::model::job_list::JobScope;
@@ -268,6 +268,7 @@ fn record_details(store: &JobStore, job: &Job, has_been_rerun: bool) -> Option<D
     let stopped_at = (job.summary.state != JobState::Lost).then(|| end.map_or_else(clock::wall_seconds, |end| end.at));
     // A retry also counts as pending if it was submitted after the list was made, and so is missing from it.
     let is_retry_pending = matches!(job.summary.state, JobState::Failed | JobState::Lost)
+        && end.is_none_or(EndRecord::is_retryable)
         && !has_been_rerun
         && (store.may_be_retried(record) || store.next_attempt(record).is_some());
 

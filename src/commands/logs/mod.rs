@@ -7,6 +7,7 @@ mod progress_bars;
 mod repeats;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::Metadata;
 use std::{io, thread};
 
 use crate::cli::console::Console;
@@ -218,9 +219,13 @@ impl JobLog<'_> {
         };
 
         let path = &self.record.log;
-        let has_local_file = nfs::metadata(path).is_ok_and(|file| file.is_file() && file.len() > 0);
-        // Read a local file only if its path has the job's id. Otherwise it may be an unrelated file, as in /tmp.
-        if has_local_file && path.to_string_lossy().contains(&self.record.id.to_string()) {
+        let id = self.record.id;
+        let local_file = nfs::metadata(path).ok().filter(Metadata::is_file);
+        let is_current = local_file.as_ref().is_some_and(|file| self.session.store.is_modified_since_start(id, file));
+        let has_output = local_file.is_some_and(|file| file.len() > 0);
+        // Prefer a local file only if its path has the job's id. Otherwise it may be an unrelated file, as in /tmp. An
+        // empty one from before the start was left by an attempt to start the job here.
+        if path.to_string_lossy().contains(&id.to_string()) && (has_output || is_current) {
             return self.print_local_file(watcher);
         }
 
@@ -234,7 +239,7 @@ impl JobLog<'_> {
         {
             Ok(()) => Ok(OutputState::Open),
             Err(RemoteError::OutputClosed) => Ok(OutputState::Closed),
-            Err(error @ RemoteError::Login { .. }) if has_local_file => {
+            Err(error @ RemoteError::Login { .. }) if has_output && is_current => {
                 self.session.console.warn(format_args!("{host}: {error}; reading {} on this host", path.display()));
                 self.print_local_file(watcher)
             }

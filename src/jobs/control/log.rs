@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::thread;
@@ -79,12 +80,12 @@ const ERROR_TRAILERS: &[&str] = &[
     "Execution halted",
 ];
 
-/// The last line with text, without colours or a progress bar's earlier states. Skips peermon's notices and
+/// The last line with text in `range`, without colours or a progress bar's earlier states. Skips peermon's notices and
 /// `ERROR_TRAILERS`.
-pub(crate) fn last_line(path: &Path) -> Option<String> {
-    let offset = nfs::metadata(path).ok()?.len().saturating_sub(BLOCK_BYTES);
+pub(crate) fn last_line(path: &Path, range: Range<u64>) -> Option<String> {
+    let offset = range.end.saturating_sub(BLOCK_BYTES).max(range.start);
     let mut bytes = Vec::new();
-    open(path, offset).ok()?.0.take(BLOCK_BYTES).read_to_end(&mut bytes).ok()?;
+    open(path, offset).ok()?.0.take(range.end - offset).read_to_end(&mut bytes).ok()?;
 
     let to_plain_text = |line| {
         let text = anstream::adapter::strip_str(line).to_string();
@@ -163,7 +164,7 @@ mod tests {
             ("\x1b]0;title\x07\n", None),
         ] {
             fs::write(&file, text).unwrap();
-            assert_eq!(last_line(file.path()).as_deref(), expected);
+            assert_eq!(last_line(file.path(), 0..text.len() as u64).as_deref(), expected);
         }
     }
 

@@ -36,7 +36,6 @@ use crate::jobs::caller::reader::rank_usage;
 use crate::jobs::caller::status::JobStatus;
 use crate::jobs::caller::transport::can_prompt_user;
 use crate::jobs::control::administrator;
-use crate::jobs::control::log::last_line;
 use crate::jobs::execution::log;
 use crate::jobs::frames::{CANCEL_SIGNAL, Detachment, TIME_LIMIT_EXIT_CODE};
 use crate::jobs::kerberos;
@@ -171,7 +170,7 @@ impl DetachedLaunch {
             };
             drop(state);
 
-            let mut end = EndRecord { last_line: last_line(&self.submission.record.log), ..end };
+            let mut end = EndRecord { last_line: log::last_own_line(), ..end };
             if let Some(report) = rank_usage() {
                 report.add_to(&mut end);
             }
@@ -288,6 +287,7 @@ impl DetachedLaunch {
         if let Some(log) = log {
             background::redirect_standard_streams(Some(&log), Some(&log)).map_err(record_start_error)?;
             log::set(log, &record.log);
+            log::mark_start();
             for notice in ticket_warning.iter().chain(notices) {
                 log::write_notice(notice);
             }

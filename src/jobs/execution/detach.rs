@@ -16,7 +16,6 @@ use nix::unistd::{AccessFlags, access, setsid};
 use super::channel::{self, send_to_caller};
 use super::{job_pipe, log};
 use crate::config::Environment;
-use crate::jobs::control::log::last_line;
 use crate::jobs::frames::{CANCEL_SIGNAL, JobEnd, JobSpec, SUPERVISOR_BANNER, SupervisorMessage, TIME_LIMIT_EXIT_CODE};
 use crate::jobs::paths;
 use crate::jobs::records::{self, EndRecord, HostProcess, JobProgress, JobRecord, JobStore, StartRecord};
@@ -90,6 +89,7 @@ impl DetachedJob {
 
     /// Lets the caller go, now that the command has started.
     pub fn detach_from_caller(&mut self) {
+        log::mark_start();
         self.write_log_warning();
 
         // The record must exist on this host before anyone sees the job running.
@@ -138,8 +138,7 @@ impl DetachedJob {
 
     /// Records the end of a command that has run. `signal` is the first that the supervisor itself received.
     pub fn record_end(self, end: &JobEnd, signal: Option<Signal>, report: Option<JobReport>) {
-        let last_line = last_line(&self.record.log);
-        let mut end = EndRecord { last_line, ..self.describe_end(end, signal) };
+        let mut end = EndRecord { last_line: log::last_own_line(), ..self.describe_end(end, signal) };
         if let Some(report) = report {
             report.add_to(&mut end);
         }

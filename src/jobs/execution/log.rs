@@ -1,17 +1,22 @@
 //! Writes the log of a detached job. A process writes only one job's log, so the state is global.
 //!
 //! A write error, as on a full disk, does not stop the job, because space may be freed. The lost output is a *gap*,
-//! which a later line in the log marks.
+//! which a later line in the log marks. A job with a gap has failed.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Seek, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::thread;
 use std::time::Duration;
 
-use crate::jobs::kerberos;
+use nix::sys::stat::futimens;
+use nix::sys::time::TimeSpec;
+
+use crate::jobs::control::log::last_line;
 use crate::jobs::records::{self, EndRecord};
+use crate::jobs::{ignore_error, kerberos};
 use crate::model::job::JobState;
 use crate::os::threads;
 
@@ -19,9 +24,16 @@ use crate::os::threads;
 /// go unnoticed.
 const SYNC_INTERVAL: Duration = Duration::from_secs(2);
 
-static LOG: OnceLock<(File, PathBuf)> = OnceLock::new();
+struct Log {
+    file: File,
+    path: PathBuf,
+    /// The length of what earlier jobs have written.
+    start_offset: u64,
+}
 
-/// The first error in writing the log.
+static LOG: OnceLock<Log> = OnceLock::new();
+
+/// The first error that has lost output of the job.
 static FIRST_ERROR: OnceLock<String> = OnceLock::new();
 
 /// Why output has been lost since the last successful write.
@@ -36,7 +48,8 @@ fn unmarked_gap() -> MutexGuard<'static, Option<String>> {
 
 /// Copies all later warnings and output to `log`, and keeps it synced.
 pub(crate) fn set(log: File, path: &Path) {
-    let _ = LOG.set((log, path.to_owned()));
+    let start_offset = log.metadata().map_or(0, |log| log.len());
+    let _ = LOG.set(Log { file: log, path: path.to_owned(), start_offset });
     threads::spawn(|| {
         loop {
             thread::sleep(SYNC_INTERVAL);
@@ -45,25 +58,50 @@ pub(crate) fn set(log: File, path: &Path) {
     });
 }
 
+/// Updates the log's modification time once the job's start is recorded. By that, `peermon logs` tells the log from an
+/// older file of the same name, even if the job prints nothing.
+pub(crate) fn mark_start() {
+    if let Some(log) = file().filter(|log| log.metadata().is_ok_and(|log| log.is_file())) {
+        let result = futimens(log, &TimeSpec::UTIME_NOW, &TimeSpec::UTIME_NOW);
+        ignore_error("update the log's time", result.map_err(io::Error::from));
+    }
+}
+
 /// The log of a job that is or will be detached.
 pub(super) fn file() -> Option<&'static File> {
-    LOG.get().map(|(file, _)| file)
+    LOG.get().map(|log| &log.file)
 }
 
 pub(super) fn path() -> Option<&'static Path> {
-    LOG.get().map(|(_, path)| path.as_path())
+    LOG.get().map(|log| log.path.as_path())
 }
 
+/// The job's last line. Other jobs may share the log, so this ignores what precedes the job's start or follows its last
+/// write.
+pub(crate) fn last_own_line() -> Option<String> {
+    let log = LOG.get()?;
+    let end = (&log.file).stream_position().ok()?;
+    // An earlier end means that the log has been truncated.
+    let start = if end < log.start_offset { 0 } else { log.start_offset };
+    last_line(&log.path, start..end)
+}
+
+/// A lost notice is no gap, because it is not the job's output.
 pub(crate) fn write_notice(text: &str) {
-    write(format!("peermon: {text}\n").as_bytes());
+    let _ = append(format!("peermon: {text}\n").as_bytes());
 }
 
-/// Appends to the log, if there is one.
+/// Appends the job's output to the log, if there is one.
 pub(super) fn write(bytes: &[u8]) {
-    let Some(mut log) = file() else { return };
-    if let Err(error) = mark_gap().and_then(|()| log.write_all(bytes)) {
+    if let Err(error) = append(bytes) {
         record_gap(&error);
     }
+}
+
+fn append(bytes: &[u8]) -> io::Result<()> {
+    let Some(mut log) = file() else { return Ok(()) };
+    mark_gap()?;
+    log.write_all(bytes)
 }
 
 fn record_gap(error: &io::Error) {
@@ -103,10 +141,14 @@ fn sync() -> io::Result<()> {
     Ok(())
 }
 
-/// Syncs the log, and adds any write error to the message of `end`. A failed job without such an error gets a remark if
-/// its Kerberos ticket has expired.
+/// Syncs the log, and adds any write error to the message of `end`. The error turns a success into a failure, unless the
+/// user has deleted the log. A failed job without such an error gets a remark if its Kerberos ticket has expired.
 pub(crate) fn finish(end: &mut EndRecord) {
     let _ = sync();
+
+    if end.state == JobState::Done && FIRST_ERROR.get().is_some() && !is_deleted() {
+        end.state = JobState::Failed;
+    }
 
     let remark = match FIRST_ERROR.get() {
         Some(error) => Some(format!("the log is incomplete: {error}")),
@@ -119,15 +161,21 @@ pub(crate) fn finish(end: &mut EndRecord) {
     }
 }
 
+fn is_deleted() -> bool {
+    let Some(log) = file() else { return false };
+    match log.metadata() {
+        Ok(log) => log.nlink() == 0,
+        // Without a ticket, NFS can report a file that still exists as stale.
+        Err(error) => error.kind() == ErrorKind::StaleNetworkFileHandle && kerberos::describe_expiry().is_none(),
+    }
+}
+
 /// Marks a gap at the end of the log, which no later output would do, and syncs the log.
 ///
 /// After an error such as a full disk, this blocks and tries again, within the limits of `retry_write`. It gives up at
-/// once if the log is not a regular file or has been removed on another host, because waiting cannot help.
+/// once if the log is not a regular file or has been deleted, because waiting cannot help.
 pub(super) fn mark_gap_persistently() {
-    // Without a ticket, NFS can report a file that still exists as stale.
-    let is_removed =
-        |error: &io::Error| error.kind() == ErrorKind::StaleNetworkFileHandle && kerberos::describe_expiry().is_none();
-    let can_recover = |log: &File| log.metadata().map_or_else(|error| !is_removed(&error), |log| log.is_file());
+    let can_recover = |log: &File| !is_deleted() && log.metadata().map_or(true, |log| log.is_file());
     // `Err` asks for another attempt, and `Ok` gives up or reports success.
     let _ = records::retry_write(|| {
         mark_gap()

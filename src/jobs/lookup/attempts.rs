@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::watch::{JobWatcher, describe_job_end};
 use crate::cli::console::Console;
 use crate::cli::exit::Failure;
-use crate::jobs::records::{EndRecord, JobProgress, JobRecord, JobStore, StoredJob};
+use crate::jobs::records::{JobProgress, JobRecord, JobStore, StoredJob};
 use crate::model::Timestamp;
 use crate::model::job::{JobId, JobState};
 use crate::os::clock;
@@ -19,11 +19,7 @@ const DECISION_TIME: Duration = Duration::from_secs(90);
 
 /// Whether the job has ended in a way that the runner has yet to act on.
 pub(crate) fn awaits_retry(store: &JobStore, job: &StoredJob) -> bool {
-    matches!(&job.progress, JobProgress::Ended(_, end) if is_retryable(end)) && store.may_be_retried(&job.record)
-}
-
-fn is_retryable(end: &EndRecord) -> bool {
-    matches!(end.state, JobState::Failed | JobState::Lost)
+    matches!(&job.progress, JobProgress::Ended(_, end) if end.is_retryable()) && store.may_be_retried(&job.record)
 }
 
 /// Replaces each id among the JOB arguments with that of the job's latest attempt.
@@ -70,7 +66,7 @@ impl<'a> AttemptWatcher<'a> {
                 self.console.info("it will be retried when its host confirms that it has stopped");
             }
         }
-        if !may_be_retried || !is_retryable(end) {
+        if !may_be_retried || !end.is_retryable() {
             return Ok(Some(progress));
         }
 

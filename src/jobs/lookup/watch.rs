@@ -146,8 +146,8 @@ pub(crate) fn record_failure(id: JobId, error: &RecordError) -> Failure {
 /// A sentence about a job's state, such as "job kq3vx7ab failed with exit code 3".
 pub(crate) fn describe_job_state(id: JobId, state: JobState, exit_code: Option<i32>, note: Option<&str>) -> String {
     let state_phrase = match (state, exit_code) {
+        (JobState::Failed, None | Some(0)) => "failed".to_owned(),
         (JobState::Failed, Some(code)) => format!("failed with exit code {code}"),
-        (JobState::Failed, None) => "failed".to_owned(),
         (JobState::Cancelled, _) => "was cancelled".to_owned(),
         (JobState::Timeout, _) => "reached its time limit".to_owned(),
         (JobState::Waiting | JobState::Running | JobState::Done | JobState::Lost | JobState::Stalled, _) => {

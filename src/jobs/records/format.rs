@@ -183,6 +183,16 @@ impl EndRecord {
         Self { at: clock::wall_seconds(), state, exit_code, message, last_line: None, usage: None }
     }
 
+    /// Whether the command exited with 0. The job has still failed if its output was lost.
+    pub fn has_command_succeeded(&self) -> bool {
+        self.exit_code == Some(0)
+    }
+
+    /// Whether `--retries` applies to this end. A command that has succeeded is never repeated automatically.
+    pub fn is_retryable(&self) -> bool {
+        matches!(self.state, JobState::Failed | JobState::Lost) && !self.has_command_succeeded()
+    }
+
     pub(super) fn is_final(&self) -> bool {
         !matches!(self.state, JobState::Waiting | JobState::Running | JobState::Stalled)
     }

@@ -13,7 +13,7 @@ use nix::sys::time::TimeSpec;
 use super::format::{EndRecord, JobProgress, JobRecord};
 use super::store::{END_FILE, JobStore, START_FILE};
 use crate::jobs::ignore_error;
-use crate::model::job::{JobId, JobState};
+use crate::model::job::JobId;
 use crate::os::clock;
 use crate::os::fs::nfs;
 
@@ -37,11 +37,8 @@ impl JobStore {
         }
 
         // A failure that may still be retried is not yet a result.
-        let has_failed = || match self.progress(record.id) {
-            Ok(JobProgress::Ended(_, end)) => matches!(end.state, JobState::Failed | JobState::Lost),
-            _ => false,
-        };
-        if self.may_be_retried(record) && has_failed() {
+        let is_retryable = || matches!(self.progress(record.id), Ok(JobProgress::Ended(_, end)) if end.is_retryable());
+        if self.may_be_retried(record) && is_retryable() {
             return;
         }
 
@@ -54,6 +51,12 @@ impl JobStore {
 
     pub fn shown_at(&self, id: JobId) -> Option<Duration> {
         modified_at(&self.dir(id).join(SHOWN_FILE))
+    }
+
+    /// Whether a file has been modified since the start of job `id` was stored.
+    pub fn is_modified_since_start(&self, id: JobId, file: &Metadata) -> bool {
+        let started_at = modified_at(&self.dir(id).join(START_FILE));
+        started_at.is_some() && modification_time(file) >= started_at
     }
 
     /// When the job's `end` was stored.

@@ -459,7 +459,7 @@ fn full_log_disk_is_reported() {
     run(r#"
 start_ada_network 0
 id=$(submit --log /dev/full -- echo result)
-ends_with 0 $id
+ends_with 125 $id
 job_field 2 $id reason | grep -q 'the log is incomplete: No space left'
 "#);
 }

@@ -84,7 +84,7 @@ check() {
     eventually grep -qs EDQUOT trace
     kill $!
     touch finish
-    ends_with 0 $id
+    ends_with 125 $id
     job_field 2 $id reason | grep -q 'the log is incomplete: .*uota exceeded'
     eventually has_no ' hold '
 }

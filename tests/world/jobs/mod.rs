@@ -27,6 +27,7 @@ mod queue;
 mod ranks;
 mod releases;
 mod reservations;
+mod results;
 mod retries;
 mod reuse;
 mod run;

@@ -182,6 +182,8 @@ impl Retries {
         match progress {
             JobProgress::Waiting => {}
             JobProgress::Started(_) => status.state = JobState::Running,
+            // A job that has only lost its output is not repeated.
+            JobProgress::Ended(Some(_), end) if end.has_command_succeeded() => status.state = JobState::Done,
             JobProgress::Ended(Some(_), end) => status.state = end.state,
             // The attempt never started, so it needs no survey. It is not retried if it has used up `--wait`.
             JobProgress::Ended(None, end) => {
