@@ -13,6 +13,7 @@ use crate::cli::console::Console;
 use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
+use crate::config::export::Export;
 use crate::config::values::{Count, MemorySize, TimeLimit, WaitTime};
 use crate::jobs::caller::environment::{self, CallerEnvironment};
 use crate::jobs::caller::plan::JobPlan;
@@ -135,7 +136,7 @@ pub(crate) fn prepare_job<'a>(
         request: build_request(args, launch_mode, &query),
         context,
         export: args.export.or(query.settings.files.ssh.export).unwrap_or_default(),
-        daemon: query.daemon.clone(),
+        query: query.clone(),
         gpus_by_uuid: args.gpu_uuid,
         port_forwards: Vec::new(),
         held_ports: Mutex::default(),
@@ -170,6 +171,7 @@ pub(crate) fn prepare_job<'a>(
         // The daemon may choose among the best hosts, so that jobs that start together spread out. This applies only to
         // a job on one host that asks for no GPUs or CPUs, because reservations already spread those that do.
         may_use_daemon_placement: !uses_concurrent_logins && gpus == 0 && cpus == 0,
+        needs_trusted_name: plan.export == Export::Auto && launch_mode != JobLaunchMode::Workers,
         verbose: args.verbose,
         // A forwarded port would outlive the job.
         reuse: if work == Work::JobWithForwardedPorts { None } else { reuse },

@@ -134,7 +134,7 @@ pub(crate) enum EnvInheritance {
     Minimal,
     /// Also the search paths of libraries and modules.
     SearchPaths,
-    /// All variables that are valid on another host, the umask and some resource limits.
+    /// All variables that are valid on another host.
     All,
 }
 

@@ -21,6 +21,7 @@ use super::remote::{JobNotice, JobOutcome};
 use super::status::{JobStatus, io_error_mapper};
 use super::streams::Streams;
 use super::transport::can_prompt_user;
+use super::trust::DistrustCause;
 use crate::cli::exit::{Exit, Failure};
 use crate::client::HostTable;
 use crate::config::export::Export;
@@ -221,7 +222,7 @@ impl<'a> HostSearch<'a> {
 
     /// Whether a queued job should wait for the user directory, because `ssh -G` (which prints ssh's configuration) has
     /// failed. An outage is assumed if the account is missing, or if a second `ssh -G` works. Without waiting, the
-    /// login would fail too, or lose the job's environment.
+    /// login would fail too.
     fn has_met_directory_outage(&self, connection: &mut Connection) -> bool {
         let Some(ssh) = &mut connection.ssh else { return false };
         let may_wait = self.mode() == StartMode::Queued && self.requester.may_wait() && self.was_account_known();
@@ -491,6 +492,12 @@ impl<'a> HostSearch<'a> {
         let is_unattended = self.mode() != StartMode::Foreground;
         let connection = self.launcher.connection_for_check(host, is_unattended).into();
         let check = self.plan.assign_check_to_host(connection, is_unattended);
+        // A login is worth while only if `ssh -G` may have failed, because ssh then prints the reason.
+        if let Some(distrust) = &check.refusal
+            && distrust.cause != DistrustCause::UnknownAccount
+        {
+            return Ok(JobOutcome::Untrusted(distrust.clone()));
+        }
         let job = check.start(Streams::discarded()).map_err(io_error_mapper("start the check"))?;
 
         let handle = job.handle();

@@ -25,3 +25,4 @@ pub mod status;
 pub mod streams;
 pub mod terminal;
 pub(super) mod transport;
+mod trust;

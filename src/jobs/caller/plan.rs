@@ -1,8 +1,8 @@
 //! Turns the user's request into a job for one chosen host, just before each login. This decides how much of the
 //! environment the job gets, which reservation it takes over, and whether it starts through ssh.
 //!
-//! The environment can hold secrets. By default, a login to another account or to an untrusted host name therefore gets
-//! only a minimal one, and the user gets a *notice*.
+//! By default, a job of `run` on the user's own account gets the whole environment, or does not start on that host.
+//! Another account, and a worker on an untrusted host, get a minimal environment, and the user gets a *notice*.
 
 use std::ffi::OsString;
 use std::net::TcpListener;
@@ -16,8 +16,9 @@ use super::remote::{JobHandle, NEVER_LOST, RemoteJob};
 use super::streams::Streams;
 use super::terminal;
 use super::transport::{SshTransport, Transport};
+use super::trust::{Distrust, DistrustCause};
 use crate::cli::console::Console;
-use crate::client::DaemonSelector;
+use crate::cli::host_query::HostQuery;
 use crate::config::export::Export;
 use crate::facts::Gpus;
 use crate::jobs::find_daemon::DaemonLocator;
@@ -25,13 +26,10 @@ use crate::jobs::frames::{Detachment, JobRole, JobSpec};
 use crate::jobs::program_files;
 use crate::jobs::ticket::{ReservationTicket, held_job_from_request};
 use crate::launch::gpu_env::SelectedGpus;
-use crate::launch::launcher::{LoginAccount, SshConnection};
+use crate::launch::launcher::LoginAccount;
 use crate::launch::reserve::attempts::Connection;
-use crate::launch::ssh::route::NameStatus;
 use crate::model::HostView;
 use crate::model::job::{HeldJob, JobId, JobRequest};
-
-const EXPORT_HINT: &str = "use --export all to pass everything";
 
 /// What a command's jobs have in common.
 pub(crate) struct JobPlan {
@@ -41,7 +39,8 @@ pub(crate) struct JobPlan {
     pub request: JobRequest,
     pub context: CallerEnvironment,
     pub export: Export,
-    pub daemon: DaemonSelector,
+    /// The way to the local daemon.
+    pub query: HostQuery,
     pub gpus_by_uuid: bool,
     /// The values of `-L`. With several hosts, they apply to the first.
     pub port_forwards: Vec<OsString>,
@@ -68,40 +67,11 @@ pub(crate) struct PlacedJob {
     pub spec: JobSpec,
     /// The id of the job, if [`JobPlan::shares_warnings`] is set.
     sweep_job_id: Option<JobId>,
-    /// Why the job gets less of its environment than its submitter may expect.
-    pub(super) log_notice: Option<String>,
+    /// Why the job must not start on this host. Its login then ends before anything is sent.
+    pub(super) refusal: Option<Distrust>,
     transport: Transport,
-    start_messages: Vec<String>,
+    start_message: Option<String>,
     console: Console,
-}
-
-/// Why a job gets only the minimal environment, although the user has not asked for that.
-struct EnvRestriction {
-    reason: String,
-    account: LoginAccount,
-    /// Whether the cause is a failed lookup of the account or host name, which may work later.
-    is_temporary: bool,
-}
-
-impl EnvRestriction {
-    /// `None` for the user's own account on a trusted host.
-    fn of(ssh: &mut SshConnection) -> Option<Self> {
-        let account = ssh.account();
-        if let Some(reason) = account.problem() {
-            return Some(Self { reason, is_temporary: !matches!(account, LoginAccount::Other(_)), account });
-        }
-
-        // A name that does not resolve at present is still trusted if an earlier lookup resolved it to this host.
-        if ssh.name_status == NameStatus::Remembered {
-            return None;
-        }
-        let reason = format!("{} and [ssh] names is not set", ssh.distrust_reason.as_ref()?);
-        Some(Self { reason, account, is_temporary: ssh.name_status == NameStatus::Unanswered })
-    }
-
-    fn notice(&self) -> String {
-        format!("passing only a minimal environment, because {}; {EXPORT_HINT}", self.reason)
-    }
 }
 
 impl JobPlan {
@@ -148,14 +118,22 @@ impl JobPlan {
         port_forwards: &[OsString],
         must_not_prompt: bool,
     ) -> PlacedJob {
-        let restriction = if self.export == Export::Auto { ssh.as_mut().and_then(EnvRestriction::of) } else { None };
-        let env_inheritance = match (self.export, &restriction, &role) {
-            (Export::Minimal, ..) | (_, Some(_), _) => EnvInheritance::Minimal,
-            (Export::Auto, None, JobRole::Worker { .. }) => EnvInheritance::SearchPaths,
-            (Export::Auto | Export::All, None, _) => EnvInheritance::All,
+        let is_worker = matches!(role, JobRole::Worker { .. });
+        let distrust = match (self.export, &mut ssh) {
+            (Export::Auto, Some(ssh)) if is_worker => Distrust::of_login(ssh),
+            (Export::Auto, Some(ssh)) => Distrust::despite_host_check(ssh, &self.query),
+            _ => None,
         };
+        let env_inheritance = match (self.export, &distrust) {
+            (Export::Minimal, _) | (_, Some(_)) => EnvInheritance::Minimal,
+            (Export::Auto, None) if is_worker => EnvInheritance::SearchPaths,
+            (Export::Auto | Export::All, None) => EnvInheritance::All,
+        };
+        let gets_umask_and_limits = env_inheritance == EnvInheritance::All
+            || ssh.as_mut().is_none_or(|ssh| !matches!(ssh.account(), LoginAccount::Other(_)));
+
         let ssh = ssh.map(|ssh| Box::new(SshTransport::new(ssh, port_forwards, must_not_prompt)));
-        let transport = ssh.map_or_else(|| Transport::Local(self.daemon.clone()), Transport::Ssh);
+        let transport = ssh.map_or_else(|| Transport::Local(self.query.daemon.clone()), Transport::Ssh);
 
         let mut variables = self.context.variables(env_inheritance, self.request.resources.cpus);
         if self.needs_unbuffered_output && self.spec.terminal.is_none() {
@@ -168,7 +146,7 @@ impl JobPlan {
             variables.insert(0, ("TERM".into(), terminal_type));
         }
 
-        let daemon = DaemonLocator::new(host.id, &self.daemon);
+        let daemon = DaemonLocator::new(host.id, &self.query.daemon);
         let job = HeldJob { id, ..held_job_from_request(&self.request) };
         let ticket = ReservationTicket::new(daemon.clone(), job, grant, self.gpus_by_uuid);
         // A ticket without GPUs has its own field, because a supervisor of version 1 would fail on it.
@@ -185,7 +163,7 @@ impl JobPlan {
             ticket,
             ticket_without_gpus,
             role,
-            process: (env_inheritance == EnvInheritance::All).then_some(self.context.process),
+            process: gets_umask_and_limits.then_some(self.context.process),
             hide_reserved_gpus: should_hide_reserved_gpus.then_some(daemon),
             sweep: self.is_sweep_job.then_some(sweep),
             ..self.spec.clone()
@@ -198,51 +176,31 @@ impl JobPlan {
             spec.lost_after = NEVER_LOST;
         }
 
-        // A detached job's submitter may not have seen the notice, so it also goes into the job's log. It is omitted if
-        // the login is known to use another account. With several hosts, `ranks` logs it; otherwise the supervisor
-        // does.
-        let log_notice = restriction
-            .as_ref()
-            .filter(|restriction| restriction.is_temporary || restriction.account == LoginAccount::Own)
-            .map(EnvRestriction::notice);
         if let Some(Detachment::Job { host: name, .. }) = &mut spec.detachment {
             *name = Some(host.name.clone());
-            spec.log_warning.clone_from(&log_notice);
-            // Without ssh there is no notice, but a queued job may lack its submitter's limits, priority or groups.
+            // Without ssh, a queued job may lack its submitter's limits, priority or groups.
             if let (Transport::Local(_), Some(parts)) = (&transport, &self.context.local_shortfall) {
                 spec.log_warning = Some(format!("the job got these from the shell that started your queue: {parts}"));
             }
         }
 
-        let mut start_messages = Vec::new();
-        match restriction {
-            // If `ssh -G` has failed, print the notice only when the job starts. The login will probably fail too, with
-            // a better message.
-            Some(restriction) if restriction.account == LoginAccount::UnknownToSsh => {
-                start_messages.push(restriction.notice())
+        let refusal = match distrust {
+            Some(distrust) if is_worker || distrust.cause == DistrustCause::OtherAccount => {
+                self.report_minimal_environment(&distrust.reason);
+                None
             }
-            Some(restriction) => self.report_restriction(&restriction),
-            None => {}
-        }
-        if self.prints_host_name {
-            start_messages.push(format!("running on {}{devices}", host.name));
-        }
-
+            refusal => refusal,
+        };
+        let start_message = self.prints_host_name.then(|| format!("running on {}{devices}", host.name));
         let sweep_job_id = self.shares_warnings.then_some(id);
-        PlacedJob { host, spec, sweep_job_id, log_notice, transport, start_messages, console: self.console.clone() }
+        PlacedJob { host, spec, sweep_job_id, refusal, transport, start_message, console: self.console.clone() }
     }
 
-    fn report_restriction(&self, restriction: &EnvRestriction) {
-        let reason = &restriction.reason;
-        if self.has_shown_minimal_env_notice.swap(true, Ordering::Relaxed) || self.is_repeated(reason) {
-            return;
-        }
-
-        if restriction.is_temporary && matches!(self.spec.detachment, Some(Detachment::Check { .. })) {
-            self.console
-                .info(format_args!("{reason}; if that lasts, the job gets only a minimal environment; {EXPORT_HINT}"));
-        } else {
-            self.console.info(restriction.notice());
+    fn report_minimal_environment(&self, reason: &str) {
+        if !self.has_shown_minimal_env_notice.swap(true, Ordering::Relaxed) && !self.is_repeated(reason) {
+            self.console.info(format_args!(
+                "passing only a minimal environment, because {reason}; use --export all to pass everything"
+            ));
         }
     }
 }
@@ -257,7 +215,7 @@ impl PlacedJob {
     pub fn start(&self, streams: Streams) -> io::Result<RemoteJob> {
         let host = self.host.name.clone();
         let console = self.console.clone();
-        let start_messages = self.start_messages.clone();
+        let start_message = self.start_message.clone();
 
         let has_terminal = self.spec.terminal.is_some();
         let ticket = self.spec.ticket.as_ref().or(self.spec.ticket_without_gpus.as_ref());
@@ -278,7 +236,7 @@ impl PlacedJob {
                     unsupported_features.join(" or ")
                 ));
             }
-            for text in &start_messages {
+            if let Some(text) = &start_message {
                 console.info(text);
             }
 
@@ -292,6 +250,6 @@ impl PlacedJob {
             }
         };
 
-        RemoteJob::start(&self.transport, self.spec.clone(), streams, on_start)
+        RemoteJob::start(&self.transport, self.spec.clone(), self.refusal.clone(), streams, on_start)
     }
 }

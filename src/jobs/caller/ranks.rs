@@ -51,9 +51,6 @@ pub(super) fn run(
         let mut placed =
             plan.assign_to_host(connection, JobRole::Rank { address: hosts[rank].address, is_first: rank == 0 });
         placed.spec.variables.splice(..0, rendezvous::variables(&hosts, rank, gpus));
-        if let Some(notice) = placed.log_notice.take() {
-            observer.add_log_notice(notice);
-        }
         jobs.push(start_rank(
             rank,
             placed,

@@ -23,6 +23,7 @@ use super::session::{Session, SessionStreams};
 use super::ssh_messages::SshMessages;
 use super::streams::{Streams, forward_input};
 use super::transport::Transport;
+use super::trust::Distrust;
 use crate::jobs::frames::{
     self, ControlMessage, HEARTBEAT_INTERVAL, JobEnd, JobRole, JobSpec, WindowSize, WorkerStopReason,
 };
@@ -88,6 +89,8 @@ pub(crate) enum JobOutcome {
     Detached,
     /// The host has no suitable peermon. Nothing was started.
     NoSupervisor,
+    /// The host must not get the job's environment. Nothing was sent.
+    Untrusted(Distrust),
     /// ssh ended before anything was started.
     NotConnected {
         code: Option<i32>,
@@ -178,6 +181,9 @@ impl JobHandle {
 pub(crate) struct RemoteJob {
     session: Session,
     spec: JobSpec,
+    /// If set, the job ends once the login has worked, and `spec` is never sent. The login still takes place, because
+    /// sshd penalises an unused probe, and because ssh's own errors explain more.
+    refusal: Option<Distrust>,
     sender: Sender<Event>,
     events: Receiver<Event>,
     control_sender: Sender<ControlMessage>,
@@ -196,6 +202,7 @@ impl RemoteJob {
     pub(super) fn start(
         transport: &Transport,
         spec: JobSpec,
+        refusal: Option<Distrust>,
         streams: Streams,
         on_start: impl FnOnce(u8, JobHandle) + Send + 'static,
     ) -> io::Result<Self> {
@@ -232,6 +239,7 @@ impl RemoteJob {
             session,
             is_awaiting_start_command: needs_explicit_start(&spec),
             spec,
+            refusal,
             sender,
             events,
             control_sender,
@@ -260,6 +268,7 @@ impl RemoteJob {
                 outcome,
                 Some(
                     JobOutcome::Cancelled(_)
+                        | JobOutcome::Untrusted(_)
                         | JobOutcome::LoginTimedOut
                         | JobOutcome::TimedOut
                         | JobOutcome::HostDown
@@ -285,6 +294,7 @@ impl RemoteJob {
         if !matches!(
             outcome,
             JobOutcome::Cancelled(_)
+                | JobOutcome::Untrusted(_)
                 | JobOutcome::NotConnected { error: LoginError::Network(_) | LoginError::Lookup(_), .. }
         ) {
             self.ssh_messages.print_deferred_messages();
@@ -315,6 +325,9 @@ impl RemoteJob {
             match event {
                 Ok(Event::LoginFailed) => return None,
                 Ok(Event::BannerReceived) => {
+                    if let Some(distrust) = self.refusal.take() {
+                        break JobOutcome::Untrusted(distrust);
+                    }
                     is_contact_lost = false;
                     self.open_control_channel();
                 }

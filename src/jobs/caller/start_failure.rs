@@ -1,6 +1,7 @@
 //! Tells from the outcome of a login whether the command is known not to have started, and why.
 
 use super::remote::JobOutcome;
+use super::trust::DistrustCause;
 use crate::jobs::frames::JobEnd;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::launch::ssh::login_error::{LoginError, UNKNOWN_USER_MESSAGE};
@@ -26,6 +27,9 @@ impl StartFailure {
             JobOutcome::StaleConnection => Self::StaleConnection,
             JobOutcome::LoginTimedOut => Self::LoginHung,
             JobOutcome::NoSupervisor => Self::NoPeermon,
+            JobOutcome::Untrusted(distrust) if distrust.cause == DistrustCause::UnverifiedName => Self::Untrusted,
+            // A lookup has failed, which will probably happen for the next host too.
+            JobOutcome::Untrusted(_) => Self::HostFault,
             JobOutcome::Ended(end) => match end {
                 JobEnd::ResourcesTaken(_) => Self::Temporary,
                 JobEnd::NotReserved(_) => Self::NotHeld,

@@ -90,6 +90,7 @@ impl JobStatus {
                 let cause = if cause.is_empty() { cause } else { format!(" ({cause})") };
                 fail(Exit::Failed, format!("your last jobs on {host} all failed within a minute{cause}"), "")
             }
+            JobOutcome::Untrusted(distrust) => distrust.to_failure(host).into(),
             JobOutcome::NoSupervisor => {
                 let hint = "upgrade peermon on that host, or copy this executable to ~/.local/bin there";
                 let detach_requirement_text =

@@ -102,11 +102,13 @@ impl Submission {
             is_attended: true,
             is_check: false,
             kerberos_ticket: KerberosTicket::current(),
-            daemon: match &plan.daemon {
+            daemon: match &plan.query.daemon {
                 DaemonSelector::OfPort(port) => SavedDaemonSelector::Port(port.to_string()),
                 // Make the path absolute, because the queue has another working directory. The socket of a shared
                 // network has an abstract name, which must stay as it is.
-                DaemonSelector::At(DaemonLocation::Socket(socket)) if plan.daemon.shared_network_owner().is_none() => {
+                DaemonSelector::At(DaemonLocation::Socket(socket))
+                    if plan.query.daemon.shared_network_owner().is_none() =>
+                {
                     SavedDaemonSelector::Address(
                         path::absolute(socket).as_ref().unwrap_or(socket).display().to_string(),
                     )
@@ -201,8 +203,13 @@ impl Submission {
         let is_relevant = |name: &OsString| matches_variable_list(LAUNCH_VARS, name);
         let variables: BTreeSet<_> = self.environment.iter().filter(|(name, _)| is_relevant(name)).collect();
         let paths = (&self.job_directory, self.record.command.first(), self.record.log.parent(), &self.executable);
+        // `--export` decides whether the job needs a trusted host.
+        let options = self.record.submission.iter().flat_map(|details| &details.options);
+        let export: Vec<_> = options.skip_while(|word| !word.starts_with("--export")).take(2).collect();
+
         let mut hasher = DefaultHasher::new();
-        format!("{:?}", (paths, variables, &self.record.ssh, &self.daemon, self.request.shape)).hash(&mut hasher);
+        format!("{:?}", (paths, variables, export, &self.record.ssh, &self.daemon, self.request.shape))
+            .hash(&mut hasher);
         hasher.finish()
     }
 

@@ -57,6 +57,8 @@ pub(crate) struct LaunchOptions {
     pub no_pending: bool,
     /// Whether the first attempt may let the daemon choose among the best hosts. See [`burst`].
     pub may_use_daemon_placement: bool,
+    /// Whether the work can start only on a trusted host, so that a slow lookup of a name is worth waiting for.
+    pub needs_trusted_name: bool,
     pub verbose: bool,
     /// Set if the connections are for jobs that may share them.
     pub reuse: Option<ConnectionReuse>,

@@ -41,7 +41,7 @@ pub(crate) struct SshConnection {
     /// The ssh command up to the destination. The remote command follows.
     pub command: SshCommand,
     /// Why the host's name is not trusted, if it is not. Configured agent and X11 forwarding is then turned off, and a
-    /// job may get only a minimal environment.
+    /// job's environment may be withheld.
     pub distrust_reason: Option<String>,
     pub name_status: NameStatus,
     /// The name of the user's own account, in case it cannot be looked up.
@@ -65,18 +65,22 @@ pub(crate) enum LoginAccount {
 impl SshConnection {
     pub fn account(&mut self) -> LoginAccount {
         let config = self.config.get_or_insert_with(|| self.command.effective_config());
-        if config.has_failed {
-            return LoginAccount::UnknownToSsh;
-        }
+        let user = config.user.clone().or_else(|| self.command.requested_user());
+        let own_name = || privileges::current_user().map(|own| own.name).or(self.known_account.clone());
 
-        let Some(user) = config.user.clone().or_else(|| self.command.requested_user()) else {
-            return LoginAccount::Own;
-        };
-        match privileges::current_user().map(|own| own.name).or(self.known_account.clone()) {
-            Some(own) if own == user => LoginAccount::Own,
-            Some(_) => LoginAccount::Other(user),
-            None => LoginAccount::UnknownToUs,
+        match user.map(|user| (own_name(), user)) {
+            Some((Some(own), user)) if own != user => LoginAccount::Other(user),
+            _ if config.has_failed => LoginAccount::UnknownToSsh,
+            Some((None, _)) => LoginAccount::UnknownToUs,
+            _ => LoginAccount::Own,
         }
+    }
+
+    /// Whether ssh refuses a host key that the user has not accepted. `accept-new` does not count, because with it any
+    /// earlier login has recorded a stranger's key.
+    pub fn checks_host_key(&mut self) -> bool {
+        let config = self.config.get_or_insert_with(|| self.command.effective_config());
+        config.values("stricthostkeychecking").any(|value| matches!(value, "true" | "yes" | "ask"))
     }
 }
 
@@ -234,7 +238,18 @@ impl Launcher<'_> {
     }
 
     fn route(&self, login: &LoginSettings, host: &HostView) -> Route {
-        if self.should_probe() { Route::resolve(login, host) } else { Route::without_probing(login, host) }
+        let find_route = if self.should_probe() { Route::resolve } else { Route::without_probing };
+        let route = find_route(login, host);
+
+        if route.name_status == NameStatus::Unanswered
+            && self.options.needs_trusted_name
+            && !self.is_trusted_without_lookup(host)
+            && let Some(names) = &login.known_names
+        {
+            names.refresh(vec![host]);
+            return find_route(login, host);
+        }
+        route
     }
 
     /// If the daemon's own host was the only candidate, adds why it needed a login at all.

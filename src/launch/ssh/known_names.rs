@@ -53,6 +53,17 @@ struct Entry {
     answered_at: u64,
     /// When a refresh last included the name, with or without an answer.
     refreshed_at: u64,
+    /// When a refresh last found that the name does not exist.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    missing_at: Option<u64>,
+}
+
+/// What recent lookups have found for a host's name.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum LastAnswer {
+    /// The name has resolved. These are those of its addresses that the host still advertises, which may be none.
+    Resolved(Vec<IpAddr>),
+    Missing,
 }
 
 impl KnownNames {
@@ -69,12 +80,13 @@ impl KnownNames {
         Self { account: contents.account, ..names }
     }
 
-    /// The addresses to which the host's name has recently resolved, and which the host still advertises.
-    pub fn addresses(&self, host: &HostView) -> Vec<IpAddr> {
-        match self.read().hosts.get(host.name.as_str()) {
-            Some(entry) if is_within(ANSWER_LIFETIME, entry.answered_at) => advertised(host, &entry.addresses),
-            _ => Vec::new(),
+    /// An answer with addresses takes precedence over a later one without, which may only be an outage.
+    pub fn last_answer(&self, host: &HostView) -> Option<LastAnswer> {
+        let entry = self.read().hosts.remove(host.name.as_str())?;
+        if is_within(ANSWER_LIFETIME, entry.answered_at) {
+            return Some(LastAnswer::Resolved(advertised(host, &entry.addresses)));
         }
+        is_within(ANSWER_LIFETIME, entry.missing_at?).then_some(LastAnswer::Missing)
     }
 
     /// Stores the result of a lookup of the host's name.
@@ -112,6 +124,7 @@ impl KnownNames {
             entry.refreshed_at = clock::wall_seconds();
             if let Some(answer) = answers.get(host.name.as_str()) {
                 entry.update(host, answer);
+                entry.missing_at = answer.is_empty().then_some(entry.refreshed_at);
             }
         }
         contents.hosts.retain(|_, entry| is_within(ANSWER_LIFETIME, entry.answered_at.max(entry.refreshed_at)));
@@ -171,9 +184,9 @@ mod tests {
         let other_address = IpAddr::from([192, 0, 2, 99]);
 
         names.record(&host, &[host.address, other_address]);
-        assert_eq!(names.addresses(&host), [host.address]);
+        assert_eq!(names.last_answer(&host), Some(LastAnswer::Resolved(vec![host.address])));
 
         let moved_host = HostView { addresses: vec![other_address], ..host };
-        assert_eq!(names.addresses(&moved_host), Vec::<IpAddr>::new());
+        assert_eq!(names.last_answer(&moved_host), Some(LastAnswer::Resolved(Vec::new())));
     }
 }

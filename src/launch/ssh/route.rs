@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::command::{LoginSettings, SshCommand, passthrough_args};
 use super::effective::{AddressFamily, EffectiveConfig, SSH_PORT};
+use super::known_names::LastAnswer;
 use crate::cli::render::names::HostNamingMode;
 use crate::model::{HostName, HostView};
 use crate::os::net::probe::ProbeTarget;
@@ -26,9 +27,11 @@ pub(crate) enum NameStatus {
     Verified,
     /// It does not resolve now, but an earlier lookup resolved it to the host.
     Remembered,
-    /// It does not exist, or resolves to other addresses.
+    /// It resolves to other addresses, or did so when it last resolved.
     Mismatched,
-    /// The name service has not answered.
+    /// It has no address, and has had none recently.
+    Missing,
+    /// The name service has not answered in time.
     Unanswered,
 }
 
@@ -39,6 +42,7 @@ impl NameStatus {
             Self::Configured | Self::Verified => None,
             Self::Remembered => Some(format!("the name {name} does not resolve at present")),
             Self::Mismatched => Some(format!("the name {name} does not resolve to that host")),
+            Self::Missing => Some(format!("the name {name} does not resolve")),
             Self::Unanswered => Some(format!("the lookup of {name} got no answer")),
         }
     }
@@ -175,15 +179,20 @@ impl Route {
 
         // If the lookup found nothing, use the address to which the name last resolved. No other advertised address
         // will do, because a host can advertise another host's address as its own.
-        let remembered_address = match (&login.known_names, answer.as_deref()) {
-            (Some(names), None | Some([])) => {
-                names.addresses(host).into_iter().find(|address| effective.family.contains(address))
-            }
+        let last_answer = match (&login.known_names, answer.as_deref()) {
+            (Some(names), None | Some([])) => names.last_answer(host),
             _ => None,
         };
-        let name_status = match (remembered_address, answer) {
-            (Some(_), _) => NameStatus::Remembered,
-            (None, Some(_)) => NameStatus::Mismatched,
+        let remembered_address = match &last_answer {
+            Some(LastAnswer::Resolved(addresses)) => {
+                addresses.iter().copied().find(|address| effective.family.contains(address))
+            }
+            Some(LastAnswer::Missing) | None => None,
+        };
+        let name_status = match (answer.as_deref(), last_answer) {
+            _ if remembered_address.is_some() => NameStatus::Remembered,
+            (Some([_, ..]), _) | (_, Some(LastAnswer::Resolved(_))) => NameStatus::Mismatched,
+            (Some([]), _) | (None, Some(LastAnswer::Missing)) => NameStatus::Missing,
             (None, None) => NameStatus::Unanswered,
         };
 
@@ -235,7 +244,7 @@ impl Route {
 
 /// Waits for the lookup of the host's name, and remembers its answer for later jobs.
 fn finish_lookup(lookup: PendingNameLookups, login: &LoginSettings, host: &HostView) -> Option<Vec<IpAddr>> {
-    let answer = lookup.definite_addresses(LOOKUP_TIMEOUT)?;
+    let answer = lookup.reported_addresses(LOOKUP_TIMEOUT)?;
     if let Some(names) = &login.known_names {
         names.record(host, &answer);
     }

@@ -66,6 +66,14 @@ impl PendingNameLookups {
         self.definite_answers(timeout).next().map(|(_, addresses)| addresses)
     }
 
+    /// Like [`Self::definite_addresses`], but "try again" counts as a missing name, as systemd-resolved means it for a
+    /// name without a dot.
+    pub(crate) fn reported_addresses(self, timeout: Duration) -> Option<Vec<IpAddr>> {
+        let (_, result) = self.wait_for_answers(timeout).next()?;
+        let is_os_error = result.as_ref().is_err_and(|error| error.raw_os_error().is_some());
+        (!is_os_error).then(|| canonical_ips(result))
+    }
+
     /// Like [`Self::wait_for_answers`], without the temporary failures.
     fn definite_answers(self, timeout: Duration) -> impl Iterator<Item = (String, Vec<IpAddr>)> {
         self.wait_for_answers(timeout)

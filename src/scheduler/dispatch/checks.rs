@@ -27,8 +27,8 @@ impl CheckRound {
         match policy.mode() {
             // No user is waiting for a queued job.
             StartMode::Queued => true,
-            // An unknown key says nothing about the job or the other hosts.
-            _ if matches!(cause, Some((StartFailure::UnknownHostKey, _))) => true,
+            // These failures say nothing about the other hosts.
+            _ if matches!(cause, Some((StartFailure::UnknownHostKey | StartFailure::Untrusted, _))) => true,
             // A user who logs in with a password would be refused by every host.
             StartMode::Foreground if policy.has_login_failed(host) => false,
             StartMode::Foreground | StartMode::Submission | StartMode::Workers => {
@@ -43,7 +43,9 @@ impl CheckRound {
 /// That always holds for a queued job. For others it holds only if the host has rejected the job or refused the login.
 /// Other failures may be specific to the check, which cannot prompt, and which an older peermon cannot answer.
 pub(crate) fn applies_to_job(mode: StartMode, failure: StartFailure) -> bool {
-    mode == StartMode::Queued || failure == StartFailure::Rejected || failure.needs_user()
+    mode == StartMode::Queued
+        || matches!(failure, StartFailure::Rejected | StartFailure::Untrusted)
+        || failure.needs_user()
 }
 
 #[cfg(test)]

@@ -73,6 +73,8 @@ pub enum StartFailure {
     HostFault,
     /// The job's program, interpreter, directory or log is missing or unusable on the host.
     Rejected,
+    /// Nothing vouches for the host's name, so it must not get the job's environment. That may be an outage of DNS.
+    Untrusted,
     /// The user's recent jobs have failed on the host, which declines more for this long.
     FailingHost(Duration, Blame),
 }
@@ -211,7 +213,8 @@ impl StartPolicy {
                 | StartFailure::NotHeld
                 | StartFailure::NoPeermon
                 | StartFailure::HostFault
-                | StartFailure::Rejected,
+                | StartFailure::Rejected
+                | StartFailure::Untrusted,
                 _,
             ) => {
                 counts.faults += 1;

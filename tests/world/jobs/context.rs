@@ -17,14 +17,14 @@ exits 1 '' grep secret1 processes
 same "$(peermon run -n 2 -- bash -c "$show" | cut -d' ' -f2- | uniq)" '/opt/kit secret1  0027 300 4096'
 same "$(peermon run -- bash -c 'module load')" 'loaded load'
 same "$(peermon run -- module 'a b')" 'loaded a b'
-[[ $(peermon run --export minimal -- bash -c "$show") == '   0022 '* ]]
+[[ $(peermon run --export minimal -- bash -c "$show") == '   0027 '* ]]
 exits 0 'using /tmp' env TMPDIR=/missing peermon run -- mktemp
 # A nested job gets its own rendezvous.
 same "$(MASTER_PORT=7 peermon run -- printenv MASTER_PORT)" 7
 [ "$(PEERMON_JOB=1 MASTER_PORT=7 peermon run -- printenv MASTER_PORT)" -ge 1024 ]
-worker_sees() { peermon workers -n 1 --nice 0 "$@" -- bash -c "while sleep 0.1; do $show; done" | head -n 1 | cut -d' ' -f2,3; }
-same "$(worker_sees)" '/opt/kit '
-same "$(worker_sees --export all)" '/opt/kit secret1'
+worker_sees() { peermon workers -n 1 --nice 0 "$@" -- bash -c "while sleep 0.1; do $show; done" | head -n 1 | cut -d' ' -f2,3,5; }
+same "$(worker_sees)" '/opt/kit  0027'
+same "$(worker_sees --export all)" '/opt/kit secret1 0027'
 printf '[ssh]\nexport = "minimal"\n' >~/.config/peermon/peermon.toml
 exits 1 '' peermon run -- printenv TOKEN
 same "$(peermon run --export all -- printenv TOKEN)" secret1
@@ -41,11 +41,12 @@ create_account bob 61002
 cp ~/.ssh/id_ed25519.pub /home/bob/.ssh/id_ed25519.pub
 export TOKEN=secret
 exits 1 'another account (bob)' peermon run -l bob --chdir / -- printenv TOKEN
+same "$(umask 077; peermon run -l bob --chdir / -- sh -c umask)" 0022
 same "$(peermon run -l bob --chdir / --export all -- printenv TOKEN)" secret
 echo 127.0.0.99 node3 >/tmp/lab/hosts
-exits 1 'does not resolve' peermon run -- printenv TOKEN
+exits 125 'does not resolve to that host' peermon run -- printenv TOKEN
 : >/tmp/lab/hosts
-exits 1 'minimal environment' peermon run -- printenv TOKEN
+exits 125 '[ssh] names' peermon run -- printenv TOKEN
 printf '[ssh]\nnames = ["node*"]\n' >~/.config/peermon/peermon.toml
 same "$(peermon run -- printenv TOKEN)" secret
 "#);

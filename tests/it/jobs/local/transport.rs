@@ -49,14 +49,19 @@ fn own_host_needs_no_resolvable_name() {
 }
 
 #[test]
-fn reduced_environment_is_noted_in_log() {
-    let cluster = Cluster::start(&[0, 0]);
+fn job_skips_nameless_hosts_of_open_network() {
+    let cluster = Cluster::start(&[0; 6]);
     cluster.hosts[0].write(".config/peermon/peermon.toml", "");
-    for (excluded, is_reduced) in [("node2", false), ("node1", true)] {
-        let id = cluster.run(&format!("run --detach --exclude {excluded}"), "echo started").stdout;
-        assert_eq!(peermon(&cluster, &format!("wait {id}")).code, Some(0));
-        let log = peermon(&cluster, &format!("logs {id}")).stdout;
-        assert_eq!(log.contains("minimal environment"), is_reduced, "{log}");
+    let script = "echo ${SEED-unset}";
+    for options in ["", "--detach", "--detach --no-wait", "-n 2"] {
+        let outcome = cluster.run(&format!("run {options} --exclude node1"), script);
+        assert_eq!((outcome.code, outcome.stdout.as_str()), (Some(125), ""), "{outcome:?}");
+        assert!(outcome.stderr.contains("[ssh] names") && outcome.stderr.contains("--export"), "{outcome:?}");
+    }
+
+    for options in ["--policy random", "--policy random", "--export all --exclude node1"] {
+        let outcome = Caller::spawn(cluster.shell(&format!("run {options}"), script).env("SEED", "3")).finish();
+        assert_eq!(outcome.stdout, "3\n", "{outcome:?}");
     }
 }
 

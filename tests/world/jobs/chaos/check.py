@@ -14,8 +14,6 @@ STOP_SECONDS = 10
 # Seconds by which a fault may precede a start that it affects, because a message was under way or a host not yet ready.
 LEAD_SECONDS = 10
 NEVER = float("inf")
-MINIMAL_ENVIRONMENT_NOTICE = "only a minimal environment"
-DNS_OUTAGES = ["dns_lost", "dns_fails", "partition"]
 FOREGROUND_STATES = {0: "done", 124: "timeout", 137: "lost", 143: "cancelled", 255: "lost"}
 
 
@@ -345,28 +343,10 @@ def refused_jobs(history):
         yield [], "fewer than a third of the jobs started"
 
 
-def began_queue_without_dns(history: History, job: Job) -> bool:
-    """Whether DNS failed at the job's start, and a fault had also kept the user's first detached job from storing the names."""
-    started = job.runs[0].start
-    if not history.had([*DNS_OUTAGES, "dns_slow"], [job.origin], started - LEAD_SECONDS, started):
-        return False
-
-    jobs = [other for other in history.jobs.values() if other.is_detached and other.user == job.user]
-    first_submitted = min(other.submitted for other in jobs)
-    first_started = min(run.start for other in jobs for run in other.runs)
-    targets = [job.origin, f"/home/{job.user}"]
-    return history.had([*DNS_OUTAGES, "no_space", "no_inodes"], targets, first_submitted, first_started)
-
-
 def lost_variables(history: History) -> Iterator[tuple[list[Job], str]]:
     for job in history.jobs.values():
-        if all(run.has_variable for run in job.runs):
-            continue
-        output = Path(job.listed["log"]) if job.listed else history.lab / f"output/{job.name}.err"
-        if job.is_detached and not began_queue_without_dns(history, job):
+        if not all(run.has_variable for run in job.runs):
             yield [job], "ran without its variable"
-        elif MINIMAL_ENVIRONMENT_NOTICE not in read(output):
-            yield [job], "ran without its variable, and without a notice"
 
 
 CHECKS = {

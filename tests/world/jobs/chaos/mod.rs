@@ -69,7 +69,7 @@ fn checks_catch_planted_faults() {
         "failed early: impatient",
         "refused: impossible",
         "environment: stripped ran without its variable",
-        "environment: unwarned ran without its variable, and without a notice",
+        "environment: unwarned ran without its variable",
     ] {
         assert!(violations.iter().any(|line| line.starts_with(expected)), "no '{expected}' in:\n{report}");
     }

@@ -44,11 +44,6 @@ rm -r "$(record_of forgotten)"
 finish_job stripped 0 --export minimal
 submit_job unwarned ada 0 0 --export minimal
 wait $!
-touch "$LAB_DIR/1/dns_fails"
-rm -r /home/ada/.local/state/peermon/known-names
-submit_job sound_with_notice ada 0 0
-wait $!
-rm "$LAB_DIR/1/dns_fails"
 
 start_job unasked --where 'name == "node3"'
 peermon_as bob cancel unasked 2>/dev/null

@@ -24,8 +24,8 @@ fn slow_lookups_reach_the_working_host() {
 }
 
 #[test]
-fn short_wait_limit_is_no_failure() {
-    run("short_wait_limit_is_no_failure");
+fn queue_waits_for_names() {
+    run("queue_waits_for_names");
 }
 
 #[test]
@@ -59,8 +59,23 @@ fn silent_dns_costs_one_wait() {
 }
 
 #[test]
-fn nameless_host_gets_notice() {
-    run("nameless_host_gets_notice");
+fn nameless_host_is_skipped() {
+    run("nameless_host_is_skipped");
+}
+
+#[test]
+fn host_key_vouches_for_missing_name() {
+    run("host_key_vouches_for_missing_name");
+}
+
+#[test]
+fn host_key_vouches_for_nothing_else() {
+    run("host_key_vouches_for_nothing_else");
+}
+
+#[test]
+fn member_with_another_name_gets_nothing() {
+    run("member_with_another_name_gets_nothing");
 }
 
 #[test]
@@ -84,8 +99,8 @@ fn deleted_record_expires() {
 }
 
 #[test]
-fn jobs_spread_after_names_expire() {
-    run("jobs_spread_after_names_expire");
+fn jobs_stay_here_after_names_expire() {
+    run("jobs_stay_here_after_names_expire");
 }
 
 #[test]
@@ -109,8 +124,8 @@ fn damaged_names_are_ignored() {
 }
 
 #[test]
-fn jobs_run_without_dns() {
-    run("jobs_run_without try-again 'got no answer'");
+fn jobs_are_refused_without_dns() {
+    run("jobs_are_refused_without try-again 'does not resolve'");
 }
 
 #[test]
@@ -139,8 +154,8 @@ fn sweep_with_export_outlasts_directory_outage() {
 }
 
 #[test]
-fn jobs_run_with_unknown_account() {
-    run("jobs_run_without no-user.peermon 'cannot be looked up'");
+fn jobs_are_refused_with_unknown_account() {
+    run("jobs_are_refused_without no-user.peermon 'cannot be looked up'");
 }
 
 #[test]

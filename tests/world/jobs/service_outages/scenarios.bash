@@ -31,13 +31,17 @@ got_variable() {
     done
 }
 
-# got_notice TEXT ID...
-got_notice() {
-    local id
-    for id in "${@:2}"; do
-        log_has "$id" unset
-        log_has "$id" "minimal environment, because .*$1"
-    done
+# is_refused TEXT [OPTION...]: no job starts without its environment.
+is_refused() {
+    exits 125 "$1" on 2 peermon run "${@:2}" -- ./report
+    exits 125 "$1" submit "${@:2}" -- ./report
+}
+
+# stays_on_desktop COUNT: the submitting host is the only one that the jobs can trust.
+stays_on_desktop() {
+    submit_spread "$1"
+    got_variable "${ids[@]}"
+    same "$(cd placed && sort -u "${ids[@]}")" node2
 }
 
 # pass_hours COUNT: for the stored names. A shifted clock would also disturb the daemons.
@@ -67,14 +71,12 @@ start_desktop_network() {
 # submit_spread COUNT: sets `ids` to jobs without reservations.
 submit_spread() { mapfile -t ids < <(for _ in $(seq "$1"); do submit -- ./report; done); }
 
-# have_spread: checks that the jobs in `ids` have used every host, and sets `remote_ids` to those that needed ssh.
+# have_spread: checks that the jobs in `ids` have used every host.
 have_spread() {
     local id
-    remote_ids=()
     for id in "${ids[@]}"; do
         log_has "$id" .
         eventually test -s "placed/$id"
-        [ "$(<"placed/$id")" = node2 ] || remote_ids+=("$id")
     done
     same "$(cd placed && sort -u "${ids[@]}" | xargs)" 'node2 node3 node4'
 }
@@ -116,7 +118,7 @@ slow_lookup_keeps_environment() {
     omits 'Connection reset' cat "$LAB_DIR"/sshd-*.log
     on 2 peermon run -- printenv RATE
     rm "$KNOWN_NAMES"
-    exits 1 'got no answer' on 2 peermon run -- printenv RATE
+    on 2 peermon run -- printenv RATE
 }
 
 slow_lookups_reach_the_working_host() {
@@ -130,14 +132,18 @@ slow_lookups_reach_the_working_host() {
     got_variable "$(submit --gpu 1 -- ./report)"
 }
 
-short_wait_limit_is_no_failure() {
-    start_faulty_network 0
-    got_variable "$(submit -- ./report)"
+queue_waits_for_names() {
+    start_faulty_network 1
+    queue_sweep
+    begin no-name
     pass_hours 73
-    begin try-again
-    id=$(submit --wait 15 -- ./report)
-    ends_with 0 "$id"
-    log_has "$id" 'minimal environment'
+    touch finish
+    eventually grep -q 'cannot send your environment' "$QUEUE/log"
+    got_variable "$(submit --gpu 1 --export all -- ./report)"
+    for id in "${ids[@]}"; do has_state 1 "$id" waiting; done
+
+    repair
+    got_variable "${ids[@]}"
 }
 
 late_answer_must_name_the_host() {
@@ -146,7 +152,9 @@ late_answer_must_name_the_host() {
     pass_hours 1
     begin slow
     echo "$NET.9 node3" >"$LAB_DIR/2/hosts"
-    got_notice node3 "$(submit -- ./report)"
+    id=$(submit -- ./report)
+    eventually grep -q 'node3 does not resolve to that host' "$QUEUE/log"
+    test ! -e "peermon-$id.out"
 }
 
 # sweep_ignores FAULT: the jobs are queued before the outage, and start during it.
@@ -202,27 +210,110 @@ silent_dns_costs_one_wait() {
     eventually has_hosts 3
     install -m 666 /dev/null /tmp/lookups
     begin silent
-    submit_spread 20
-    have_spread
-    got_notice 'got no answer' "${remote_ids[@]}"
+    stays_on_desktop 6
     same "$(grep -c node5 /tmp/lookups)" 1
 }
 
 # systemd-resolved answers "try again" for a name without a dot that it does not know.
-nameless_host_gets_notice() {
+nameless_host_is_skipped() {
     start_faulty_network 0 0
     begin try-again.node4
     got_variable "$(submit --where 'name == node3' -- ./report)"
-    got_notice 'lookup of node4 got no answer' "$(submit --where 'name == node4' -- ./report)"
+    is_refused 'node4 does not resolve, and the network has no cluster key' --where 'name == node4'
+
+    set_load 3 3
+    eventually has_hosts 1 --where 'load > 2'
+    got_variable "$(submit -- ./report)"
+    on 2 peermon run -- printenv RATE
+}
+
+# start_keyed_network GPUS...: no name resolves, and each name has its own host key.
+start_keyed_network() {
+    local host
+    start_faulty_network "$@"
+    peermon keygen "$ADA/.config/peermon/gossip.key"
+    for host in $(seq $((2 + $#))); do restart_daemon "$host"; done
+    eventually has_hosts $#
+    for host in $(seq 3 $((2 + $#))); do echo "node$host $(host_key "$host")"; done >"$ADA/.ssh/known_hosts"
+    begin no-name
+}
+
+host_key_vouches_for_missing_name() {
+    start_keyed_network 0
+    id=$(umask 077 && submit -- ./report)
+    got_variable "$id"
+    same "$(stat -c %a "peermon-$id.out")" 600
+    on 2 peermon run -o StrictHostKeyChecking=yes -- printenv RATE
+    is_refused StrictHostKeyChecking -o StrictHostKeyChecking=accept-new
+    is_refused StrictHostKeyChecking -o StrictHostKeyChecking=no
+
+    # shellcheck disable=SC2016 # the worker expands it
+    (umask 077 && on 2 peermon workers -n 1 -- sh -c 'echo ${RATE-unset} $(umask) >worker; exec sleep 300') &
+    eventually test -s worker
+    same "$(<worker)" 'unset 0077'
+
+    begin slow
+    on 2 peermon run -- printenv RATE
+    repair
+    begin try-again
+    on 2 peermon run -- printenv RATE
+}
+
+host_key_vouches_for_nothing_else() {
+    start_keyed_network 0
+    create_account bob 2001
+    cp "$ADA/.ssh/id_ed25519.pub" /home/bob/.ssh/
+    exits 1 'another account (bob)' on 2 peermon run -l bob -- printenv RATE
+
+    printf '[ssh]\nnames = ["gpu*"]\n' >"$ADA/.config/peermon/peermon.toml"
+    exits 125 '[ssh] names' on 2 peermon run --no-wait -- ./report
+    rm "$ADA/.config/peermon/peermon.toml"
+
+    printf '%s\n' "Match host $NET.3" 'StrictHostKeyChecking no' >>"$ADA/.ssh/config"
+    is_refused StrictHostKeyChecking
+    sed -i '/^Match/,$d' "$ADA/.ssh/config"
+
+    # The name belongs to another machine, which stays true during an outage.
+    repair
+    echo "$NET.9 node3" >"$LAB_DIR/2/hosts"
+    is_refused 'does not resolve to that host'
+    begin no-name
+    is_refused 'does not resolve to that host'
+}
+
+# rename_host_3 NAME
+rename_host_3() {
+    stop_daemon 3
+    spawn_daemon 3 peermon --no-tcp --port 2006 --client-port 3 --advertise "$NET.3" --name "$1"
+    eventually has_hosts 1 --where "name == $1"
+}
+
+member_with_another_name_gets_nothing() {
+    start_keyed_network 0 0
+    stop_daemon 4
+    eventually has_hosts 1
+    rename_host_3 node4
+    exits 255 'HOST IDENTIFICATION HAS CHANGED' on 2 peermon run -- touch started
+    exits 255 '' submit -- touch started
+
+    rename_host_3 node77
+    exits 255 'Host key verification failed' on 2 peermon run -- touch started
+    omits Accepted cat "$LAB_DIR/sshd-3.log"
+
+    # The first login records the key, which must not help the second job.
+    for _ in 1 2; do
+        exits 125 StrictHostKeyChecking on 2 peermon run -o StrictHostKeyChecking=accept-new -- touch started
+    done
+    test ! -e started
 }
 
 moved_name_is_forgotten() {
     start_faulty_network 0
     got_variable "$(submit -- ./report)"
     echo "$NET.9 node3" >"$LAB_DIR/2/hosts"
-    got_notice 'does not resolve to that host' "$(submit -- ./report)"
+    exits 125 'does not resolve to that host' on 2 peermon run -- ./report
     begin try-again
-    got_notice 'got no answer' "$(submit -- ./report)"
+    exits 125 'does not resolve to that host' on 2 peermon run -- ./report
 }
 
 lists_both_addresses() { on 2 peermon query --json | tr -d ' \n' | grep -qF "[\"$NET.3\",\"$NET.4\"]"; }
@@ -262,17 +353,15 @@ deleted_record_expires() {
     pass_hours 71
     got_variable "$(submit -- ./report)"
     pass_hours 2
-    got_notice 'does not resolve to that host' "$(submit -- ./report)"
+    exits 125 'node3 does not resolve' on 2 peermon run -- ./report
 }
 
-jobs_spread_after_names_expire() {
+jobs_stay_here_after_names_expire() {
     start_desktop_network
     got_variable "$(submit -- ./report)"
     pass_hours 73
     begin try-again
-    submit_spread 9
-    have_spread
-    got_notice 'got no answer' "${remote_ids[@]}"
+    stays_on_desktop 6
 }
 
 has_recent_answer() {
@@ -320,7 +409,7 @@ damaged_names_are_ignored() {
     for text in '' '{"hosts":{"node3":' '[1, 2]' $'\xff\xfe\x01' "$future"; do
         printf %s "$text" >"$KNOWN_NAMES"
         begin try-again
-        exits 1 'got no answer' on 2 peermon run -- printenv RATE
+        exits 125 'does not resolve' on 2 peermon run -- printenv RATE
         repair
         on 2 peermon run -- printenv RATE
         begin try-again
@@ -335,18 +424,13 @@ damaged_names_are_ignored() {
     done
 }
 
-# jobs_run_without FAULT NOTICE: the service has never worked.
-jobs_run_without() {
+# jobs_are_refused_without FAULT TEXT: the service has never worked.
+jobs_are_refused_without() {
     start_faulty_network 0 0
     begin "$1"
-    id=$(submit -- ./report)
-    log_has "$id" unset
-    log_has "$id" "$2"
-
-    id=$(submit -n 2 -- ./report)
-    log_has "$id" 'node3: unset'
-    log_has "$id" "$2"
-    omits "$id avoided" cat "$QUEUE/log"
+    is_refused "$2"
+    is_refused "$2" -n 2
+    got_variable "$(submit --export minimal --env RATE -- ./report)"
 }
 
 map_host_names() {
@@ -550,7 +634,10 @@ wrong_ssh_config_is_no_outage() {
     pass_hours 73
     begin no-name
     touch finish
-    got_notice '' "${ids[@]}"
+    eventually grep -q "'ssh -G' fails" "$QUEUE/log"
+    sed -i /^Canonical/d "$ADA/.ssh/config"
+    repair
+    got_variable "${ids[@]}"
 }
 
 new_user_is_asked_about_the_best_host() {
