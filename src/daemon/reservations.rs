@@ -20,7 +20,7 @@ use super::waker::{Waker, WakingSender};
 use crate::cluster::gossip::NodeInput;
 use crate::config::DaemonSettings;
 use crate::facts::{HostFacts, QueueState, SchedulingPolicy};
-use crate::model::job::{HeldJob, WAITING_JOBS_PER_USER_MAX};
+use crate::model::job::{HeldJob, JobId, WAITING_JOBS_PER_USER_MAX, default_held_job};
 use crate::model::reservation::{
     HoldReservationAnswer, HoldReservationRequest, QueueReply, QueueRequest, SubscriptionTopic,
 };
@@ -132,14 +132,15 @@ impl ReservationService {
         let pid = if call.client.is_identified() { u32::try_from(call.client.process).ok() } else { None };
 
         let reply = transport.membership.update_reservations(now, |endpoint| match call.operation {
-            ReservationOperation::Claim(host, claim) => Reply::Claimed(endpoint.claim(now, local_id, host, claim, pid)),
-            ReservationOperation::Hold(hold) => Reply::Held(answer_hold_request(
-                endpoint,
-                local_id,
-                hold,
-                ReservationOwner { uid, pid, name: self.names.get(uid) },
-                None,
-            )),
+            ReservationOperation::Claim(host, claim) => {
+                let answer = endpoint.forward_claim(now, local_id, &OutgoingClaim { host, claim, details: None }, pid);
+                Reply::Claimed(answer.map(|(answer, _)| answer))
+            }
+            ReservationOperation::Hold(hold) => {
+                let owner = ReservationOwner { uid, pid, name: self.names.get(uid) };
+                let job = default_held_job(JobId::from_random(hold.request));
+                Reply::Held(answer_hold_request(endpoint, local_id, hold, owner, job))
+            }
             ReservationOperation::Queue(request) => self.answer_queue_request(endpoint, local_id, uid, pid, request),
             ReservationOperation::Subscribe(SubscriptionTopic::Queue(token)) => {
                 endpoint.queue.record_activity(read_clocks(), QueueClient { uid, token, pid });
@@ -201,7 +202,7 @@ impl ReservationService {
             }
             QueueRequest::Hold(hold, job) => {
                 let owner = ReservationOwner { uid, pid, name: self.names.get(uid) };
-                let answer = answer_hold_request(endpoint, local_id, hold, owner, Some(job));
+                let answer = answer_hold_request(endpoint, local_id, hold, owner, job);
                 Some(QueueReply::Held(answer, endpoint.ledger.limits().max_job_time_seconds))
             }
             QueueRequest::ReservedGpus => Some(QueueReply::ReservedGpus(endpoint.ledger.reserved_gpus())),
@@ -285,21 +286,19 @@ pub(super) fn update_ledger(transport: &mut Transport, settings: &DaemonSettings
     });
 }
 
-/// `job` is `None` if the holder runs an older version.
 fn answer_hold_request(
     endpoint: &mut ReservationEndpoint,
     local_id: NodeId,
     hold: HoldReservationRequest,
     owner: ReservationOwner,
-    job: Option<HeldJob>,
+    job: HeldJob,
 ) -> HoldReservationAnswer {
-    match job {
-        // Refuse a request that names another host. A running job is exempt, because this host's id changes with its
-        // address. A running job sends a nonzero mask even if it uses no GPU.
-        _ if hold.host != local_id && hold.active_gpu_mask == 0 => HoldReservationAnswer::WrongDaemon,
-        Some(job) => endpoint.ledger.hold_job(clock::now(), hold, owner, job),
-        None => endpoint.ledger.hold(clock::now(), hold, owner),
+    // Refuse a request that names another host. A running job is exempt, because this host's id changes with its
+    // address. A running job sends a nonzero mask even if it uses no GPU.
+    if hold.host != local_id && hold.active_gpu_mask == 0 {
+        return HoldReservationAnswer::WrongDaemon;
     }
+    endpoint.ledger.hold(clock::now(), hold, owner, job)
 }
 
 fn read_clocks() -> ClockReadings {
@@ -323,8 +322,9 @@ mod tests {
         for (local_id, active_gpu_mask, is_refused) in [(1, 0, false), (2, 0, true), (2, 1, false)] {
             let mut endpoint = ReservationEndpoint::new(clock::now());
             let hold = HoldReservationRequest { active_gpu_mask, ..hold };
+            let job = default_held_job(JobId::from_random(1));
             let answer =
-                answer_hold_request(&mut endpoint, NodeId::from_u64(local_id), hold, ReservationOwner::default(), None);
+                answer_hold_request(&mut endpoint, NodeId::from_u64(local_id), hold, ReservationOwner::default(), job);
             assert_eq!(answer == HoldReservationAnswer::WrongDaemon, is_refused, "{answer:?}");
         }
     }

@@ -108,7 +108,7 @@ pub struct ListedUser {
 /// What the jobs of a group have in common.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct JobGroupAttributes {
-    /// An index into [`HostJobs::users`], or `None` for the reservation of an older client.
+    /// An index into [`HostJobs::users`], or `None` if the user's name is unknown.
     pub user: Option<u32>,
     /// Whether they run on this host. Otherwise they were submitted here and wait.
     pub is_running: bool,

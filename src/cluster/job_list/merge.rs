@@ -95,7 +95,7 @@ impl JobListBuilder {
         let mut ordered_jobs = Vec::with_capacity(jobs.len());
         for (user, mut job) in jobs {
             job.hosts.sort_by(|a, b| natural_order(a.as_str(), b.as_str()));
-            // An older client does not say how many hosts it has.
+            // A plain hold request does not say how many hosts its job has.
             job.host_count = job.host_count.max(u16::try_from(job.hosts.len()).unwrap_or(u16::MAX));
             // A starting job already has its hosts, so it follows the running jobs instead of waiting for its turn.
             if job.state == JobState::Running || job.reason == Some(WaitReason::Starting) {

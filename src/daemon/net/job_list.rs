@@ -15,7 +15,7 @@ use crate::config::daemon::UserSharingSettings;
 use crate::daemon::gpu_locks::GpuLocks;
 use crate::daemon::sensors::external::ExternalFacts;
 use crate::facts::{Gpus, HostFacts, host_view_from_row};
-use crate::model::job::{JobId, Resources};
+use crate::model::job::Resources;
 use crate::model::job_list::{HostJobs, JobGroupAttributes, JobListMessage, JobScope, Viewer};
 use crate::model::{Destination, HostName, HostState, HostView, Message, NodeId, Timestamp};
 use crate::os::{clock, entropy};
@@ -237,18 +237,16 @@ fn running_to_local_job<'a>(
     let attributes = JobGroupAttributes {
         is_running: true,
         resources: held.resources,
-        host_count: held.job.map_or(1, |job| job.hosts),
-        time_limit_seconds: held.job.and_then(|job| job.time_limit_seconds),
+        host_count: held.job.hosts,
+        time_limit_seconds: held.job.time_limit_seconds,
         gpu_idle_seconds: held.gpu_idle_seconds,
-        pid: held.job.map(|job| job.leader_pid),
+        pid: (held.job.leader_pid != 0).then_some(held.job.leader_pid),
         ..JobGroupAttributes::default()
     };
     LocalJob {
-        // An older client names no job. Its request number is random, and the same on all of its hosts.
-        id: held.job.map_or(JobId::from_random(held.request), |job| job.id),
-        // The job of an older client is listed without a user.
-        user: held.job.and(user),
-        label: held.job.map_or("", |job| &job.label),
+        id: held.job.id,
+        user,
+        label: &held.job.label,
         age_seconds: u32::try_from(now.since(held.started_at).as_secs()).unwrap_or(u32::MAX),
         attributes,
     }

@@ -11,9 +11,9 @@ use super::forwarder::{ClaimForwarder, OutgoingClaim};
 use super::ledger::ReservationLedger;
 use super::local_queue::LocalQueue;
 use super::outbox::ClaimOutbox;
-use crate::model::job::{AnswerDetails, DetailedAnswer, DetailedClaim};
+use crate::model::job::{AnswerDetails, ClaimDetails, DetailedAnswer, DetailedClaim};
 use crate::model::reservation::{RETRY_NOW_BIT, RETRY_SOON_BIT, RequestId, SubscriptionTopic};
-use crate::model::{Claim, ClaimAnswer, Message, NodeId, Timestamp};
+use crate::model::{ClaimAnswer, Message, NodeId, Timestamp};
 
 /// Period of expiry and process checks. The timer runs only while there are claims or reservations.
 const TICK_INTERVAL: Duration = Duration::from_millis(500);
@@ -51,22 +51,10 @@ impl ReservationEndpoint {
         }
     }
 
-    /// Handles a local client's claim on `host`. `None` means that no answer has arrived yet.
+    /// Handles a local client's claim. `None` means that no answer has arrived yet.
     ///
-    /// `pid` is the client's process. If it dies, `tick` cancels its claims, unless the client is of an older version.
-    /// A grant that the client has collected is first left for its minimum lifetime.
-    pub fn claim(
-        &mut self,
-        now: Timestamp,
-        local_id: NodeId,
-        host: NodeId,
-        claim: Claim,
-        pid: Option<u32>,
-    ) -> Option<ClaimAnswer> {
-        self.forward_claim(now, local_id, &OutgoingClaim { host, claim, details: None }, pid).map(|(answer, _)| answer)
-    }
-
-    /// Like `claim`, but the claim may have *details*, such as its user, job, CPUs and memory.
+    /// `pid` is the client's process. If it dies, `tick` cancels its claims. A grant that the client has collected is
+    /// first left for its minimum lifetime.
     pub fn forward_claim(
         &mut self,
         now: Timestamp,
@@ -92,14 +80,13 @@ impl ReservationEndpoint {
     pub fn receive_message(&mut self, now: Timestamp, sender: NodeId, message: &Message) -> Option<Message> {
         match message {
             Message::Claim(claim) => {
-                return Some(Message::Claimed {
-                    request: claim.request,
-                    answer: self.ledger.answer_claim(now, sender, *claim),
-                });
+                let details = ClaimDetails::of_plain_claim(sender, *claim);
+                let (answer, _) = self.ledger.answer_claim(now, sender, *claim, &details);
+                return Some(Message::Claimed { request: claim.request, answer });
             }
             Message::DetailedClaims(claims) => {
                 let answer = |DetailedClaim { claim, details }: &DetailedClaim| {
-                    let (answer, details) = self.ledger.answer_detailed_claim(now, sender, *claim, details);
+                    let (answer, details) = self.ledger.answer_claim(now, sender, *claim, details);
                     DetailedAnswer { request: claim.request, answer, details }
                 };
                 return Some(Message::DetailedAnswers(claims.iter().map(answer).collect()));
@@ -190,10 +177,8 @@ impl ReservationEndpoint {
                 continue;
             }
 
-            let (answer, details) = match &outgoing.details {
-                Some(details) => self.ledger.answer_detailed_claim(now, local_id, outgoing.claim, details),
-                None => (self.ledger.answer_claim(now, local_id, outgoing.claim), AnswerDetails::default()),
-            };
+            let details = outgoing.details.unwrap_or_else(|| ClaimDetails::of_plain_claim(local_id, outgoing.claim));
+            let (answer, details) = self.ledger.answer_claim(now, local_id, outgoing.claim, &details);
             self.forwarder.receive_answer(local_id, outgoing.claim.request, answer, details);
         }
     }
@@ -201,9 +186,10 @@ impl ReservationEndpoint {
 
 #[cfg(test)]
 mod tests {
-    use super::super::forwarder::tests::{HOST, NOW, structured_claim};
+    use super::super::forwarder::tests::{HOST, NOW, details, structured_claim};
     use super::super::ledger::ReservationOwner;
     use super::*;
+    use crate::model::job::{JobId, default_held_job};
     use crate::model::reservation::HoldReservationRequest;
 
     const LOCAL: NodeId = NodeId::from_u64(0);
@@ -212,12 +198,31 @@ mod tests {
     fn ticks_cancel_a_dead_waiter() {
         let mut endpoint = ReservationEndpoint::new(NOW);
         let claim = structured_claim(1);
-        endpoint.claim(NOW, LOCAL, HOST, claim, Some(9));
+        endpoint.forward_claim(NOW, LOCAL, &OutgoingClaim { host: HOST, claim, details: None }, Some(9));
         assert_eq!(endpoint.take_outgoing_messages(NOW, LOCAL), [(HOST, Message::Claim(claim))]);
 
         for now in [NOW, NOW.after(TICK_INTERVAL)] {
             endpoint.tick(now, |_| false);
             assert_eq!(endpoint.take_outgoing_messages(now, LOCAL), [(HOST, Message::Claim(claim.cancellation()))]);
+        }
+    }
+
+    #[test]
+    fn plain_and_detailed_claims_share_one_ledger() {
+        let now = NOW.after(Duration::from_secs(60));
+        let mut endpoint = ReservationEndpoint::new(NOW);
+        endpoint.ledger.record_gpu_sample(now, (1, 1));
+        let (detailed, plain) = (structured_claim(1), structured_claim(2));
+        let claims = Message::DetailedClaims(vec![DetailedClaim { claim: detailed, details: details() }]);
+        endpoint.receive_message(now, HOST, &claims);
+
+        for (claim, answer) in [
+            (plain, ClaimAnswer::NotNow(0)),
+            (detailed.cancellation(), ClaimAnswer::Given(0)),
+            (plain, ClaimAnswer::Given(1)),
+        ] {
+            let reply = endpoint.receive_message(now, HOST, &Message::Claim(claim));
+            assert_eq!(reply, Some(Message::Claimed { request: claim.request, answer }));
         }
     }
 
@@ -232,7 +237,8 @@ mod tests {
             active_gpu_mask: 1,
             age_seconds: 0,
         };
-        endpoint.ledger.hold(NOW, hold, ReservationOwner { uid: 1000, pid: Some(9), name: None });
+        let owner = ReservationOwner { uid: 1000, pid: Some(9), name: None };
+        endpoint.ledger.hold(NOW, hold, owner, default_held_job(JobId::from_random(1)));
         assert_eq!(endpoint.ledger.reserved_gpus(), 1);
 
         endpoint.tick(NOW, |_| false);

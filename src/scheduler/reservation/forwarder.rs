@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::ledger::{JOB_START_TIMEOUT, UNUSED_GRANT_LIFETIME};
 use crate::model::job::{AnswerDetails, ClaimDetails, ClaimIntent};
-use crate::model::reservation::{RETRY_SOON_BIT, RequestId, expects_holder};
+use crate::model::reservation::{RETRY_SOON_BIT, expects_holder};
 use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
 
 /// Enough for 500 commands that each wait at 16 hosts.
@@ -26,10 +26,6 @@ const RESEND_INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// A grant that awaits a holder is exempt. The host keeps it for [`JOB_START_TIMEOUT`], so a client with slower rounds
 /// would block resources that it never learns of.
 const ANSWER_LIFETIME: Duration = Duration::from_secs(3);
-
-/// The shorter lifetime of a refusal for an older client, which never collects the answers to the claims that only keep
-/// its queue position.
-const OLD_CLIENT_REFUSAL_LIFETIME: Duration = Duration::from_millis(500);
 
 /// How long a refusal may be repeated to a client without asking the host again. It is well below the 10 s after which
 /// a host skips a silent client.
@@ -49,7 +45,7 @@ pub struct OutgoingClaim {
     pub host: NodeId,
     /// The claim.
     pub claim: Claim,
-    /// `None` if the client or the host is older.
+    /// `None` for a *plain* claim, such as the cancellation that a command sends on a signal.
     pub details: Option<ClaimDetails>,
 }
 
@@ -117,12 +113,8 @@ impl ClaimForwarder {
         match self.claims.get_mut(&key) {
             Some(tracked_claim) if tracked_claim.outgoing.is_same_request_as(outgoing) => {
                 let age = now.since(tracked_claim.sent_at);
-                // Older clients use random request numbers, which do not decode.
-                let is_old_client = RequestId::decode(outgoing.claim.request).is_none();
                 // Unless an arm returns, the claim is sent again.
                 match tracked_claim.state {
-                    ClaimState::Answered(ClaimAnswer::NotNow(_), _)
-                        if is_old_client && age > OLD_CLIENT_REFUSAL_LIFETIME => {}
                     ClaimState::Answered(answer, details)
                         if age <= ANSWER_LIFETIME || tracked_claim.is_awaiting_holder() =>
                     {
@@ -222,11 +214,7 @@ impl ClaimForwarder {
             }
             let Some(pid) = tracked_claim.pid else { continue };
 
-            // The claims of an older client are not cancelled, because it starts its job after 200 ms of silence,
-            // without collecting the grant.
-            if RequestId::decode(tracked_claim.outgoing.claim.request).is_some()
-                && !*liveness_by_pid.entry(pid).or_insert_with(|| is_alive(pid))
-            {
+            if !*liveness_by_pid.entry(pid).or_insert_with(|| is_alive(pid)) {
                 tracked_claim.outgoing.claim = tracked_claim.outgoing.claim.cancellation();
                 if let Some(details) = &mut tracked_claim.outgoing.details {
                     details.intent = ClaimIntent::default();
@@ -255,6 +243,7 @@ impl ClaimForwarder {
 pub(super) mod tests {
     use super::*;
     use crate::model::job::JobId;
+    use crate::model::reservation::RequestId;
 
     pub const HOST: NodeId = NodeId::from_u64(1);
     pub const NOW: Timestamp = Timestamp::from_micros(1);
@@ -400,10 +389,10 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn exit_of_older_client_cancels_nothing() {
+    fn plain_claim_is_cancelled_when_client_dies() {
         let mut forwarder = refused(&plain(CLAIM), 0);
         forwarder.cancel_dead_client_claims(NOW, |_| false);
-        assert_eq!(forwarder.take_outbox(), []);
+        assert_eq!(forwarder.take_outbox(), [plain(CLAIM.cancellation())]);
     }
 
     #[test]

@@ -222,16 +222,8 @@ impl ReservationLedger {
         }
         self.set_aside_limiter.advance(elapsed, set_aside_request);
 
-        // Older clients, which name no user, get GPUs set aside on every host at once. To limit that waste, the idle
-        // time is charged to their credit.
         for (index, allotment) in &self.plan.allotments {
             let entry = &mut self.queue.entries[*index];
-            if allotment.is_set_aside && entry.request.user.name().is_none() {
-                let gpu_seconds = f64::from(allotment.withheld_resources.devices.count_ones()) * elapsed.as_secs_f64();
-                entry.charged_gpu_seconds += gpu_seconds;
-                self.credits.charge(self.updated_at, &entry.request.user, gpu_seconds);
-            }
-
             // A waiter that asks for setting aside, but gets nothing for 12 hours, is told to choose another host.
             let is_waiting_for_set_aside = entry.request.intent.set_aside && !allotment.is_set_aside;
             entry.set_aside_wait_time =
@@ -267,7 +259,7 @@ impl ReservationLedger {
     }
 
     fn mark_request_finished(&mut self, request: u64) {
-        // Older clients reuse a request number after cancelling it.
+        // A random number has no attempt counter, so its client may use it again.
         if RequestId::decode(request).is_some() && !self.finished_requests.contains(&request) {
             self.finished_requests.truncate(FINISHED_REQUESTS_MAX - 1);
             self.finished_requests.push_front(request);

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use super::forwarder::OutgoingClaim;
 use crate::model::job::{CLAIMS_PER_DATAGRAM, DetailedClaim};
-use crate::model::reservation::RequestId;
 use crate::model::{Message, NodeId, Timestamp};
 
 /// The sustained rate per host. The rest of the allowance is for gossip and for answers to that host's claims.
@@ -36,8 +35,6 @@ impl ClaimOutbox {
         let claims = &mut self.backlogs.entry(outgoing.host).or_default().claims;
         match claims.iter_mut().find(|unsent| unsent.claim.request == outgoing.claim.request) {
             Some(unsent) => *unsent = outgoing,
-            // The claim of an older client goes first, because such a client starts its job after 200 ms of silence.
-            None if RequestId::decode(outgoing.claim.request).is_none() => claims.push_front(outgoing),
             None => claims.push_back(outgoing),
         }
     }
@@ -67,8 +64,7 @@ impl Backlog {
         self.virtual_finish_time.before(BURST_DURATION)
     }
 
-    /// Takes the next datagram. A claim without details, from an older client or for an older host, travels alone.
-    /// Consecutive claims with details share a datagram.
+    /// Takes the next datagram. Consecutive claims with details share one, and a plain claim travels alone.
     fn take_message(&mut self) -> Option<Message> {
         if self.claims.front()?.details.is_none() {
             return self.claims.pop_front().map(|outgoing| Message::Claim(outgoing.claim));
@@ -114,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn legacy_claims_are_rate_limited_and_never_batched() {
+    fn plain_claims_are_rate_limited_and_never_batched() {
         let mut outbox = ClaimOutbox::default();
         (0..1_000).for_each(|waiter| {
             outbox.push(OutgoingClaim { host: HOST, claim: structured_claim(waiter), details: None })
@@ -122,7 +118,7 @@ mod tests {
         outbox.push(OutgoingClaim { host: HOST, claim: CLAIM, details: None });
         let (messages, duration) = drain(&mut outbox);
         assert_eq!((messages.len(), duration), (1_001, Duration::from_secs(9)));
-        assert_eq!(messages[0], (HOST, Message::Claim(CLAIM)));
+        assert_eq!(messages[1_000], (HOST, Message::Claim(CLAIM)));
     }
 
     #[test]

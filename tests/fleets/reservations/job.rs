@@ -184,8 +184,7 @@ impl Job {
         let status = WaitStatus { submitted_unix_micros, reason, is_avoiding_hosts: false };
         let request = self.submission.request.clone();
         let has_turn = lab.with_daemon(self.origin, |daemon| {
-            self.submission.stream.is_older
-                || daemon.queue.report_waiting(time, self.queue_client(), request, status).unwrap().has_turn
+            daemon.queue.report_waiting(time, self.queue_client(), request, status).unwrap().has_turn
         });
         has_turn == Some(true)
     }
@@ -213,7 +212,7 @@ impl Job {
 
     fn poll(&mut self, lab: &mut Lab, host: usize, claim: Claim, poll_interval: Duration) -> Duration {
         let (answer, details) = self.send_claim(lab, host, claim).unzip();
-        if let Some(details) = details.filter(|_| !self.submission.stream.is_older) {
+        if let Some(details) = details {
             self.waiter.record_answer_details(lab.now, node(host), details);
         }
         let host_count = usize::from(self.submission.stream.hosts);
@@ -347,13 +346,7 @@ impl Job {
         let JobRequest { id, resources, hosts, time_limit_seconds, .. } = self.submission.request;
         let job = HeldJob { id, label: String::new(), resources, hosts, time_limit_seconds, leader_pid: self.number };
         let now = lab.now;
-        lab.with_daemon(host, |daemon| {
-            if self.submission.stream.is_older {
-                daemon.ledger.hold(now, hold, owner)
-            } else {
-                daemon.ledger.hold_job(now, hold, owner, job)
-            }
-        })
+        lab.with_daemon(host, |daemon| daemon.ledger.hold(now, hold, owner, job))
     }
 
     fn vacate(&mut self, lab: &mut Lab, releases: bool) {
@@ -379,15 +372,12 @@ impl Job {
         let time = lab.queue_time();
         let omits_date = lab.scenario.policy == Policy::NoDates;
         lab.with_daemon(self.origin, |daemon| {
-            let details = (!self.submission.stream.is_older).then(|| {
-                let mut details =
-                    daemon.queue.claim_details(time, self.uid, self.user_name(), &self.submission.request, intent);
-                if omits_date {
-                    details.turn_unix_seconds = details.submitted_unix_micros / 1_000_000;
-                }
-                details
-            });
-            let outgoing = OutgoingClaim { host: node(host), claim, details };
+            let mut details =
+                daemon.queue.claim_details(time, self.uid, self.user_name(), &self.submission.request, intent);
+            if omits_date {
+                details.turn_unix_seconds = details.submitted_unix_micros / 1_000_000;
+            }
+            let outgoing = OutgoingClaim { host: node(host), claim, details: Some(details) };
             daemon.forward_claim(time.now, node(self.origin), &outgoing, Some(self.number))
         })?
     }

@@ -185,11 +185,10 @@ fn frequent_faults_never_double_book_a_gpu() {
         length: Length::Exponential(Duration::from_secs(1)),
         ..Stream::new(user, Arrivals::Backlog(4))
     };
-    let older = Stream { is_older: true, ..short(6, 4, 1) };
     let scenario = Scenario {
         // The number of starts varies by a sixth between seeds, and every seed must reach the minimum below.
         duration: 75 * MINUTE,
-        streams: vec![short(1, 1, 1), short(2, 2, 1), short(3, 4, 1), short(4, 8, 1), short(5, 2, 2), older],
+        streams: vec![short(1, 1, 1), short(2, 2, 1), short(3, 4, 1), short(4, 8, 1), short(5, 2, 2), short(6, 4, 1)],
         fault_interval: Duration::from_secs(45),
         partition_max: Duration::from_secs(20),
         has_unreliable_clients: true,

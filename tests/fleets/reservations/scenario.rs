@@ -83,8 +83,6 @@ pub struct Stream {
     pub hosts: u16,
     pub arrivals: Arrivals,
     pub length: Length,
-    /// Whether it sends claims without details, as released versions do.
-    pub is_older: bool,
     pub program: &'static str,
     /// Whether its jobs fail on every host.
     pub has_typo: bool,
@@ -133,7 +131,6 @@ impl Stream {
             hosts: 1,
             arrivals,
             length: Length::Exponential(2 * HOUR),
-            is_older: false,
             program: "train",
             correction: None,
             retries: 0,

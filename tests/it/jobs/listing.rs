@@ -100,7 +100,7 @@ fn job_listing_reports_unresponsive_host() {
 }
 
 #[test]
-fn legacy_reservation_shows_owner_only_in_gpu_listing() {
+fn plain_hold_is_listed_as_a_job() {
     let cluster = Cluster::start(&[0, 2]);
     let (host, request) = (cluster.hosts[1].id(), 7);
     let hold =
@@ -110,7 +110,9 @@ fn legacy_reservation_shows_owner_only_in_gpu_listing() {
         exchange(&cluster.hosts[1], &Request::Hold(hold));
         stdout.matches(&own).count() == 1
     });
-    cluster.hosts[0].wait_for("jobs --all --json", r#""name":null,"user":null,"state":"running","hosts":["node2"]"#);
+    let user = processes::user_name(privileges::current_uid());
+    let job = format!(r#""name":null,"user":"{user}","state":"running","hosts":["node2"]"#);
+    cluster.hosts[0].wait_for("jobs --all --json", &job);
 }
 
 #[test]

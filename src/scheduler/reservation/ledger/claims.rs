@@ -26,23 +26,6 @@ const JOB_SLOT_LIFETIME: Duration = Duration::from_secs(10);
 const SHORTFALL_SCORE_SCALE: f64 = 100.0;
 
 impl ReservationLedger {
-    /// Answers a claim without details from host `requester`. The answer is never `Open`, because older clients would
-    /// then start without a reservation.
-    pub fn answer_claim(&mut self, now: Timestamp, requester: NodeId, claim: Claim) -> ClaimAnswer {
-        self.answer(now, claim, &Request::from_anonymous_claim(requester, claim)).0
-    }
-
-    /// Answers a claim that names its user and amounts.
-    pub fn answer_detailed_claim(
-        &mut self,
-        now: Timestamp,
-        requester: NodeId,
-        claim: Claim,
-        details: &ClaimDetails,
-    ) -> (ClaimAnswer, AnswerDetails) {
-        self.answer(now, claim, &Request::from_detailed_claim(requester, claim, details))
-    }
-
     /// Returns the waiters to tell that they can now be served. A waiter is told only once, until it claims again.
     pub fn take_waiters_to_wake(&mut self, now: Timestamp) -> Vec<(NodeId, RequestId)> {
         let mut waiters_to_wake = Vec::new();
@@ -56,8 +39,16 @@ impl ReservationLedger {
         waiters_to_wake
     }
 
-    fn answer(&mut self, now: Timestamp, claim: Claim, request: &Request) -> (ClaimAnswer, AnswerDetails) {
+    /// Answers a claim from host `requester`.
+    pub fn answer_claim(
+        &mut self,
+        now: Timestamp,
+        requester: NodeId,
+        claim: Claim,
+        details: &ClaimDetails,
+    ) -> (ClaimAnswer, AnswerDetails) {
         self.advance(now);
+        let request = &Request::new(requester, claim, details);
 
         // `claim.request` and `grant.request` are request numbers, like `request.number`.
         let matches_request = |grant: &&Grant| grant.requester == request.requester && grant.request == claim.request;
@@ -117,7 +108,7 @@ impl ReservationLedger {
         }
 
         // Tell the waiter to retry soon if the request fits but the ledger is not ready, or if a new sample could make
-        // it fit. Older clients, whose request numbers do not decode, never get that flag.
+        // it fit. Flags go only to structured request numbers.
         let possibly_idle_mask = self.measured.possibly_idle_gpu_mask(now);
         let lacks_host_sample = demand.needs_cpus_or_memory() && self.measured.host_sampled_at.is_none();
         let may_fit_after_sample = lacks_host_sample

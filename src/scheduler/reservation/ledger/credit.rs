@@ -1,16 +1,13 @@
 //! Keeps one user from leaving this host's GPUs idle for long. Each user has a balance of GPU-seconds, which refills
 //! over time.
 //!
-//! The ledger charges for GPUs that were granted but never used: 4 GPUs for 120 s cost 480. It also charges for GPUs
-//! that it keeps idle while an older client waits for more, because every host does that for such a client at once. The
-//! second charge is refunded if the job arrives.
+//! The ledger charges for GPUs that were granted but never used: 4 GPUs for 120 s cost 480.
 //!
 //! A user with no balance left gets no further GPUs while an earlier GPU grant awaits its job. Nothing is kept idle for
 //! that user.
 
 use std::collections::BTreeMap;
 
-use super::request::User;
 use crate::model::Timestamp;
 
 /// A user can waste half an hour of one GPU at once, and a quarter of one GPU in the long run.
@@ -22,21 +19,20 @@ const GPU_SECONDS_BALANCE_MIN: f64 = -150.0;
 
 /// The balances that are below capacity, each with the time of its last change.
 #[derive(Clone, Debug, Default)]
-pub(super) struct GpuTimeCredits(BTreeMap<User, (f64, Timestamp)>);
+pub(super) struct GpuTimeCredits(BTreeMap<String, (f64, Timestamp)>);
 
 impl GpuTimeCredits {
-    pub fn is_exhausted(&self, now: Timestamp, user: &User) -> bool {
+    pub fn is_exhausted(&self, now: Timestamp, user: &str) -> bool {
         self.balance(now, user) <= 0.0
     }
 
-    /// A negative amount is a refund.
-    pub fn charge(&mut self, now: Timestamp, user: &User, gpu_seconds: f64) {
+    pub fn charge(&mut self, now: Timestamp, user: &str, gpu_seconds: f64) {
         let balance = (self.balance(now, user) - gpu_seconds).max(GPU_SECONDS_BALANCE_MIN);
-        self.0.insert(user.clone(), (balance, now));
+        self.0.insert(user.to_owned(), (balance, now));
         self.0.retain(|_, entry| balance_after_refill(now, *entry) < GPU_SECONDS_BALANCE_MAX);
     }
 
-    fn balance(&self, now: Timestamp, user: &User) -> f64 {
+    fn balance(&self, now: Timestamp, user: &str) -> f64 {
         self.0.get(user).map_or(GPU_SECONDS_BALANCE_MAX, |entry| balance_after_refill(now, *entry))
     }
 }

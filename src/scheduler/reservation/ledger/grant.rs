@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::plan::Pool;
-use super::request::{ALL_GPUS_MASK, User};
+use super::request::ALL_GPUS_MASK;
 use super::usage::Holdings;
 use crate::model::job::HeldJob;
 use crate::model::{Claim, NodeId, Timestamp};
@@ -27,7 +27,7 @@ pub(super) struct Grant {
     pub requester: NodeId,
     pub request: u64,
     /// `None` if the holder came without a grant.
-    pub claimant: Option<User>,
+    pub claimant: Option<String>,
     /// One bit per GPU, or the *job slot*, which makes jobs that reserve nothing else start one at a time.
     pub devices: u32,
     pub cpus: u32,
@@ -44,8 +44,7 @@ pub(super) struct Grant {
 #[derive(Clone, Debug)]
 pub(super) struct Holder {
     pub owner: ReservationOwner,
-    pub user: Option<User>,
-    pub job: Option<HeldJob>,
+    pub job: HeldJob,
     pub processes: Vec<u32>,
     pub arrived_at: Timestamp,
 }
@@ -99,9 +98,10 @@ impl Grant {
     }
 
     /// The users whose share of the host includes this grant: the claimant, and the holder's account if it differs.
-    pub fn charged_users(&self) -> impl Iterator<Item = &User> {
-        let holder = self.holder.as_ref().and_then(|holder| holder.user.as_ref());
-        self.claimant.iter().chain(holder.filter(|user| Some(*user) != self.claimant.as_ref()))
+    pub fn charged_users(&self) -> impl Iterator<Item = &str> {
+        let claimant = self.claimant.as_deref();
+        let holder = self.holder.as_ref().and_then(|holder| holder.owner.name.as_deref());
+        claimant.into_iter().chain(holder.filter(|user| Some(*user) != claimant))
     }
 
     /// How long all its GPUs had been idle at the last sample. Later time does not count, so that a stopped sensor

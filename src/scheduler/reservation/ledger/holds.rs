@@ -14,7 +14,7 @@ use std::time::Duration;
 use super::grant::{Grant, Holder, ReservationOwner};
 use super::plan::Pool;
 use super::queue::QueueEntry;
-use super::request::{ALL_GPUS_MASK, Demand, User};
+use super::request::{ALL_GPUS_MASK, Demand};
 use super::{MEMORY_RAMP_UP_TIME, RESTART_GRACE_PERIOD, ReservationLedger};
 use crate::model::job::{HeldJob, Resources};
 use crate::model::reservation::{HoldReservationAnswer, HoldReservationRequest};
@@ -37,26 +37,23 @@ pub(super) const HOLDS_PER_USER_MAX: usize = 1_024;
 const PROCESSES_PER_RESERVATION_MAX: usize = 2;
 
 impl ReservationLedger {
-    /// Takes over, renews or restores a reservation for a holder that does not describe its job.
-    pub fn hold(
-        &mut self,
-        now: Timestamp,
-        hold: HoldReservationRequest,
-        owner: ReservationOwner,
-    ) -> HoldReservationAnswer {
-        self.answer_hold(now, hold, owner, None)
-    }
-
     /// Takes over, renews or restores the reservation of `job`, which may be empty. A running job without GPUs sets
     /// `active_gpu_mask` to [`Claim::JOB_SLOT`].
-    pub fn hold_job(
+    pub fn hold(
         &mut self,
         now: Timestamp,
         hold: HoldReservationRequest,
         owner: ReservationOwner,
         job: HeldJob,
     ) -> HoldReservationAnswer {
-        self.answer_hold(now, hold, owner, Some(job))
+        self.advance(now);
+        self.needs_sample |= hold.count > 0 && !self.measured.has_recent_gpu_sample(now);
+        let answer = match self.find_or_make_grant(now, hold, &owner, job.resources) {
+            Ok(index) => self.register_holder(now, index, owner, job),
+            Err(answer) => answer,
+        };
+        self.replan(now);
+        answer
     }
 
     /// Ends a reservation that user `uid` holds.
@@ -78,24 +75,6 @@ impl ReservationLedger {
 
         self.advance(now);
         self.replan(now);
-    }
-
-    fn answer_hold(
-        &mut self,
-        now: Timestamp,
-        hold: HoldReservationRequest,
-        owner: ReservationOwner,
-        job: Option<HeldJob>,
-    ) -> HoldReservationAnswer {
-        self.advance(now);
-        self.needs_sample |= hold.count > 0 && !self.measured.has_recent_gpu_sample(now);
-        let resources = job.as_ref().map_or_else(Resources::default, |job| job.resources);
-        let answer = match self.find_or_make_grant(now, hold, &owner, resources) {
-            Ok(index) => self.register_holder(now, index, owner, job),
-            Err(answer) => answer,
-        };
-        self.replan(now);
-        answer
     }
 
     fn find_or_make_grant(
@@ -156,7 +135,7 @@ impl ReservationLedger {
             return Ok(Pool::default());
         }
 
-        let held_gpu_count = owner.name.clone().map_or(0, |name| self.usage.gpu_count_held_by(&User::Named(name)));
+        let held_gpu_count = owner.name.as_ref().map_or(0, |name| self.usage.gpu_count_held_by(name));
         if self.limits.max_gpus_per_user.is_some_and(|limit| held_gpu_count + demand.gpu_count() > limit.into()) {
             return Err(HoldReservationAnswer::Unavailable);
         }
@@ -253,14 +232,13 @@ impl ReservationLedger {
         now: Timestamp,
         index: usize,
         owner: ReservationOwner,
-        job: Option<HeldJob>,
+        job: HeldJob,
     ) -> HoldReservationAnswer {
         let grant = &mut self.grants[index];
         let is_new_holder = grant.holder.is_none();
         let holder = grant.holder.get_or_insert_with(|| Holder {
             owner: owner.clone(),
-            user: None,
-            job: None,
+            job: job.clone(),
             processes: Vec::new(),
             arrived_at: now,
         });
@@ -272,15 +250,13 @@ impl ReservationLedger {
         holder.processes.extend(new_process);
         holder.processes.truncate(PROCESSES_PER_RESERVATION_MAX);
         holder.owner = ReservationOwner { name: owner.name.or(holder.owner.name.take()), ..owner };
-        holder.user = holder.owner.name.clone().map(User::Named);
-        holder.job = job.or(holder.job.take());
+        holder.job = job;
         grant.expires_at = now.after(LEASE_DURATION);
 
         // The job has arrived, so its request leaves the queue. Resources may have been kept idle while it waited. That
-        // time was not wasted, so it is taken off the user's and the host's accounts of wasted time.
+        // time was not wasted, so it is taken off the host's account of wasted time.
         let is_fulfilled_entry = |entry: &mut QueueEntry| is_new_holder && entry.request.number == grant.request;
         for entry in self.queue.entries.extract_if(.., is_fulfilled_entry) {
-            self.credits.charge(now, &entry.request.user, -entry.charged_gpu_seconds);
             if !entry.set_aside_time.is_zero() {
                 self.set_aside_limiter
                     .record_start(self.measured.dominant_share(grant.holdings()), entry.set_aside_time);

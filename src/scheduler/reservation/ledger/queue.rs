@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::request::{Request, User};
+use super::request::Request;
 use super::usage::UsageAccounts;
 use crate::model::{NodeId, Timestamp};
 use crate::scheduler::reservation::waiter::SET_ASIDE_INACTIVITY_TIMEOUT;
@@ -24,7 +24,6 @@ pub(super) const WAITERS_MAX: usize = 1_024;
 #[derive(Clone, Debug)]
 pub(super) struct QueueEntry {
     pub request: Request,
-    submitted_unix_micros: u64,
     pub last_heard: Timestamp,
     /// When it arrived, or last stopped being a *placeholder*. A placeholder only keeps its position, because a
     /// condition such as low load excludes this host.
@@ -39,17 +38,8 @@ pub(super) struct QueueEntry {
     pub ready_since: Option<Timestamp>,
     /// How long resources have been *set aside* for it: kept idle until the rest of its request becomes free.
     pub set_aside_time: Duration,
-    /// The GPU time that an older client was charged for that idling. It is refunded when the job arrives.
-    pub charged_gpu_seconds: f64,
     /// How long it has asked for setting aside while there was nothing to set aside.
     pub set_aside_wait_time: Duration,
-}
-
-impl QueueEntry {
-    /// In Unix seconds.
-    fn date(&self) -> u64 {
-        self.request.date_unix_seconds.unwrap_or(self.submitted_unix_micros / 1_000_000)
-    }
 }
 
 /// The keys that order the requests of users with equal shares.
@@ -85,7 +75,6 @@ impl Queue {
             }
 
             entry.request.clone_from(request);
-            entry.submitted_unix_micros = request.submitted_unix_micros.unwrap_or(entry.submitted_unix_micros);
             entry.last_heard = now;
             entry.is_active = true;
             entry.was_granted = false;
@@ -98,11 +87,8 @@ impl Queue {
         }
         self.make_room_for(&request.user)?;
 
-        // An older client sends no submission time, so its request counts as the newest.
-        let latest_submission = || self.entries.iter().map(|entry| entry.submitted_unix_micros).max().unwrap_or(0);
         self.entries.push(QueueEntry {
             request: request.clone(),
-            submitted_unix_micros: request.submitted_unix_micros.unwrap_or_else(latest_submission),
             last_heard: now,
             eligible_since: now,
             is_active: true,
@@ -110,7 +96,6 @@ impl Queue {
             is_notified: false,
             ready_since: None,
             set_aside_time: Duration::ZERO,
-            charged_gpu_seconds: 0.0,
             set_aside_wait_time: Duration::ZERO,
         });
         Some(self.entries.len() - 1)
@@ -119,12 +104,12 @@ impl Queue {
     /// Deactivates the entries of silent waiters after 10 s, and removes them after 15 minutes.
     ///
     /// A request that asks for setting aside stays active for two minutes, so that a brief outage does not release what
-    /// it has collected. This does not apply to older clients, whose claims name no user.
+    /// it has collected.
     pub fn expire(&mut self, now: Timestamp) {
         self.entries.retain_mut(|entry| {
             let time_since_last_claim = now.since(entry.last_heard);
-            let has_extended_timeout = entry.request.intent.set_aside && entry.request.user.name().is_some();
-            let timeout = if has_extended_timeout { SET_ASIDE_INACTIVITY_TIMEOUT } else { INACTIVITY_TIMEOUT };
+            let timeout =
+                if entry.request.intent.set_aside { SET_ASIDE_INACTIVITY_TIMEOUT } else { INACTIVITY_TIMEOUT };
             entry.is_active &= time_since_last_claim <= timeout;
             time_since_last_claim <= QUEUE_POSITION_LIFETIME
         });
@@ -183,12 +168,12 @@ impl Queue {
     /// An interactive request comes just before its user's oldest, and takes that user's earliest date. If the oldest
     /// was submitted at 10, its `age` is `(10, MAX)`, and an interactive request from 50 gets `(10, 50)`.
     fn seniority(&self, entry: &QueueEntry) -> Seniority {
-        let submitted = entry.submitted_unix_micros;
-        let mut seniority = Seniority { age: (submitted, u64::MAX), date: entry.date() };
+        let submitted = entry.request.submitted_unix_micros;
+        let mut seniority = Seniority { age: (submitted, u64::MAX), date: entry.request.date_unix_seconds };
         if entry.request.is_interactive {
-            for own in self.entries.iter().filter(|other| other.is_active && other.request.user == entry.request.user) {
+            for own in self.active_requests().filter(|other| other.user == entry.request.user) {
                 seniority.age = seniority.age.min((own.submitted_unix_micros, submitted));
-                seniority.date = seniority.date.min(own.date());
+                seniority.date = seniority.date.min(own.date_unix_seconds);
             }
         }
         seniority
@@ -198,19 +183,19 @@ impl Queue {
     ///
     /// An inactive entry goes first. Otherwise the user with the most entries loses the newest, if that user has at
     /// least two more than `user`.
-    fn make_room_for(&mut self, user: &User) -> Option<()> {
-        let user_entry_count = self.entries.iter().filter(|entry| entry.request.user == *user).count();
+    fn make_room_for(&mut self, user: &str) -> Option<()> {
+        let user_entry_count = self.entries.iter().filter(|entry| entry.request.user == user).count();
         let is_at_user_limit = user_entry_count >= WAITERS_PER_USER_MAX;
         if !is_at_user_limit && self.entries.len() < WAITERS_MAX {
             return Some(());
         }
 
-        let is_evictable = |entry: &QueueEntry| !entry.is_active && (entry.request.user == *user || !is_at_user_limit);
+        let is_evictable = |entry: &QueueEntry| !entry.is_active && (entry.request.user == user || !is_at_user_limit);
         let evicted = self.entries.iter().position(is_evictable).or_else(|| {
-            let mut counts = BTreeMap::<&User, usize>::new();
+            let mut counts = BTreeMap::<&str, usize>::new();
             self.entries.iter().for_each(|entry| *counts.entry(&entry.request.user).or_default() += 1);
             let (top_user, count) = counts.into_iter().max_by_key(|(_, count)| *count)?;
-            self.entries.iter().rposition(|entry| count > user_entry_count + 1 && entry.request.user == *top_user)
+            self.entries.iter().rposition(|entry| count > user_entry_count + 1 && entry.request.user == top_user)
         })?;
 
         self.entries.remove(evicted);

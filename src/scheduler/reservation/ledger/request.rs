@@ -1,7 +1,4 @@
 //! A request for resources as this host's ledger sees it.
-//!
-//! Requests arrive as *claims* of two kinds. A detailed claim names its user and its CPUs and memory. Older clients and
-//! daemons send anonymous claims, which have only a mask of acceptable devices and a count.
 
 use crate::model::job::{ClaimDetails, ClaimIntent, INTERACTIVE_HEAD_START_MICROS, JobId};
 use crate::model::reservation::RequestId;
@@ -9,23 +6,6 @@ use crate::model::{Claim, NodeId};
 
 /// The bits of a claim's mask that stand for GPUs: all 16 below the job slot's bit.
 pub(super) const ALL_GPUS_MASK: u32 = Claim::JOB_SLOT - 1;
-
-/// The unit of fair sharing and of limits.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum User {
-    Named(String),
-    /// All senders of claims without details on this login host.
-    Anonymous(NodeId),
-}
-
-impl User {
-    pub fn name(&self) -> Option<&str> {
-        match self {
-            Self::Named(name) => Some(name),
-            Self::Anonymous(_) => None,
-        }
-    }
-}
 
 /// What a request needs on this host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -63,15 +43,16 @@ impl Demand {
 pub(super) struct Request {
     pub requester: NodeId,
     pub number: u64,
-    pub user: User,
+    /// The unit of fair sharing and of limits.
+    pub user: String,
     pub demand: Demand,
     /// The waiter only keeps its position, because its other conditions (low load, say) are not met here.
     pub is_placeholder: bool,
     pub intent: ClaimIntent,
     pub time_limit_seconds: Option<u32>,
-    pub submitted_unix_micros: Option<u64>,
-    /// The date that the claim states, which orders users with equal shares.
-    pub date_unix_seconds: Option<u64>,
+    pub submitted_unix_micros: u64,
+    /// The date that the claim states, or else its submission. It orders users with equal shares.
+    pub date_unix_seconds: u64,
     pub is_interactive: bool,
     /// For a request for several hosts: the key that orders such requests in the same way on every host. It holds the
     /// time at which the request was first allowed to send claims, the time of its submission, and its id.
@@ -81,26 +62,7 @@ pub(super) struct Request {
 }
 
 impl Request {
-    pub fn from_anonymous_claim(requester: NodeId, claim: Claim) -> Self {
-        Self {
-            requester,
-            number: claim.request,
-            user: User::Anonymous(requester),
-            demand: Demand { fitting: claim.fitting, count: claim.count, ..Demand::default() },
-            is_placeholder: claim.fitting == 0,
-            // A request for several GPUs normally chooses where free GPUs are kept idle (*set aside*) until it fits. An
-            // older client cannot choose, so every host does that for it.
-            intent: ClaimIntent { set_aside: claim.waits && claim.count > 1, is_probe: false },
-            time_limit_seconds: None,
-            submitted_unix_micros: None,
-            date_unix_seconds: None,
-            is_interactive: false,
-            multi_host_rank: None,
-            followers: 0,
-        }
-    }
-
-    pub fn from_detailed_claim(requester: NodeId, claim: Claim, details: &ClaimDetails) -> Self {
+    pub fn new(requester: NodeId, claim: Claim, details: &ClaimDetails) -> Self {
         let mut demand = Demand {
             fitting: claim.fitting,
             count: claim.count,
@@ -115,20 +77,26 @@ impl Request {
         }
 
         let rank = (details.turn_unix_seconds, details.submitted_unix_micros, details.job);
-        // An interactive request arrives backdated by a *head start*, so that older daemons serve it before its user's
-        // others. This ledger orders it by `is_interactive` instead, and so restores the true time.
+        // An interactive request arrives backdated by a *head start*. The queue orders it by `is_interactive` and its
+        // true time.
         let head_start = if details.is_interactive() { INTERACTIVE_HEAD_START_MICROS } else { 0 };
+        let submitted_unix_micros = details.submitted_unix_micros.saturating_add(head_start);
+        let date_unix_seconds =
+            if details.states_date() { details.turn_unix_seconds } else { submitted_unix_micros / 1_000_000 };
+
         Self {
-            user: User::Named(details.user.clone()),
+            requester,
+            number: claim.request,
+            user: details.user.clone(),
             demand,
+            is_placeholder: claim.fitting == 0,
             intent: details.intent,
             time_limit_seconds: details.time_limit_seconds,
-            submitted_unix_micros: Some(details.submitted_unix_micros.saturating_add(head_start)),
-            date_unix_seconds: details.states_date().then_some(details.turn_unix_seconds),
+            submitted_unix_micros,
+            date_unix_seconds,
             is_interactive: details.is_interactive(),
             multi_host_rank: (details.hosts > 1).then_some(rank),
             followers: details.followers,
-            ..Self::from_anonymous_claim(requester, claim)
         }
     }
 

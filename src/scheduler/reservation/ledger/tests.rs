@@ -7,7 +7,6 @@ mod setting_aside;
 use ClaimAnswer::{Given, NotNow};
 use proptest::prelude::*;
 
-use super::request::User;
 use super::*;
 use crate::model::job::{
     AnswerDetails, ClaimDetails, ClaimIntent, HeldJob, JobId, Resources, WaitReason, default_held_job,
@@ -63,13 +62,14 @@ impl ReservationLedger {
         details.intent.set_aside = claim.waits && claim.count > 1;
 
         self.repeat_gpu_sample(second);
-        self.answer_detailed_claim(at_seconds(second), NodeId::from_u64(host), claim, &details).0
+        self.answer_claim(at_seconds(second), NodeId::from_u64(host), claim, &details).0
     }
 
     /// Answers a claim without details on a fresh sample.
     fn submit_plain_claim(&mut self, second: u64, host: u64, claim: Claim) -> ClaimAnswer {
         self.repeat_gpu_sample(second);
-        self.answer_claim(at_seconds(second), NodeId::from_u64(host), claim)
+        let sender = NodeId::from_u64(host);
+        self.answer_claim(at_seconds(second), sender, claim, &ClaimDetails::of_plain_claim(sender, claim)).0
     }
 
     /// The holder's process id equals `waiter`.
@@ -84,7 +84,7 @@ impl ReservationLedger {
             age_seconds: 0,
         };
         let owner = ReservationOwner { uid: 1000, pid: Some(waiter), name: None };
-        self.hold_job(at_seconds(second), hold, owner, held_job())
+        self.hold(at_seconds(second), hold, owner, held_job())
     }
 }
 
@@ -131,7 +131,7 @@ impl TestJob {
     /// Claims on a fresh GPU sample.
     fn ask(&self, ledger: &mut ReservationLedger, second: u64) -> (ClaimAnswer, AnswerDetails) {
         ledger.repeat_gpu_sample(second);
-        ledger.answer_detailed_claim(at_seconds(second), LOGIN_HOST, self.claim, &self.details)
+        ledger.answer_claim(at_seconds(second), LOGIN_HOST, self.claim, &self.details)
     }
 
     fn reason(&self, ledger: &mut ReservationLedger, second: u64) -> Option<WaitReason> {
@@ -171,7 +171,7 @@ impl TestJob {
             time_limit_seconds: None,
             leader_pid: self.number,
         };
-        ledger.hold_job(at_seconds(second), hold, owner, job)
+        ledger.hold(at_seconds(second), hold, owner, job)
     }
 
     fn end(&self, ledger: &mut ReservationLedger, second: u64) {
@@ -299,7 +299,7 @@ fn no_gpu_is_granted_during_restart_grace_period() {
 fn gpu_is_granted_only_with_a_recent_sample() {
     let mut ledger = ledger_with_free_gpus(0b11);
     let TestJob { claim, details, .. } = job("ada", 1, 1);
-    assert_eq!(ledger.answer_detailed_claim(at_seconds(6), LOGIN_HOST, claim, &details).0, NotNow(RETRY_SOON_BIT));
+    assert_eq!(ledger.answer_claim(at_seconds(6), LOGIN_HOST, claim, &details).0, NotNow(RETRY_SOON_BIT));
     assert!(ledger.take_gpu_sample_request());
     ledger.measured.idle_gpu_mask = 0b10;
     assert_eq!(ledger.submit_claim(6, 1, job_claim(1)), Given(0b10));
@@ -314,26 +314,18 @@ fn gpu_idle_time_ends_at_last_sample() {
     assert_eq!(ledger.attach_holder(500, 1, 1), HoldReservationAnswer::Held { devices: 1, idle_seconds: 20 });
 }
 
-/// For an older client, GPUs are set aside only while its host has credit, which three GPUs use up in about 11 minutes.
 #[test]
 fn long_waiting_request_keeps_its_queue_priority() {
     let mut ledger = ledger_with_jobs_on(0b1000);
     for second in 0..7_200 {
-        assert_eq!(ledger.submit_plain_claim(second, 1, queued_claim(1, 4)), NotNow(0));
-        assert_eq!(ledger.submit_plain_claim(second, 2, queued_claim(2, 4)), NotNow(1));
-        let one_gpu_claim = Claim { request: 3, ..claim(3, 1) };
-        if let Given(_) = ledger.submit_plain_claim(second, 3, one_gpu_claim) {
-            assert!(second > 1_200, "a small job overtook after {second} s");
-            let is_exhausted =
-                |host| ledger.credits.is_exhausted(at_seconds(second), &User::Anonymous(NodeId::from_u64(host)));
-            assert!(is_exhausted(1) && is_exhausted(2), "a small job overtook a waiter that has credit");
-            ledger.submit_plain_claim(second, 3, one_gpu_claim.cancellation());
-        }
+        assert_eq!(ledger.submit_claim(second, 1, queued_claim(1, 4)), NotNow(0));
+        assert_eq!(ledger.submit_claim(second, 2, queued_claim(2, 4)), NotNow(1));
+        assert_eq!(ledger.submit_claim(second, 3, claim(3, 1)), NotNow(2));
     }
     job("ada", 3, 1).end(&mut ledger, 7_200);
-    assert_eq!(ledger.submit_plain_claim(7_200, 3, claim(3, 1)), NotNow(2));
-    assert_eq!(ledger.submit_plain_claim(7_200, 2, queued_claim(2, 4)), NotNow(1));
-    assert_eq!(ledger.submit_plain_claim(7_200, 1, queued_claim(1, 4)), Given(0b1111));
+    assert_eq!(ledger.submit_claim(7_200, 3, claim(3, 1)), NotNow(2));
+    assert_eq!(ledger.submit_claim(7_200, 2, queued_claim(2, 4)), NotNow(1));
+    assert_eq!(ledger.submit_claim(7_200, 1, queued_claim(1, 4)), Given(0b1111));
 }
 
 #[test]
@@ -362,7 +354,7 @@ fn used_grants_do_not_throttle_the_requester() {
         ledger.attach_holder(second + 20, waiter, 0);
         ledger.release_reservation(at_seconds(second + 30), job_claim(waiter).request, 1000);
     }
-    assert!(!ledger.credits.is_exhausted(at_seconds(9_000), &User::Named("user1".to_owned())));
+    assert!(!ledger.credits.is_exhausted(at_seconds(9_000), "user1"));
 }
 
 #[test]
@@ -455,7 +447,7 @@ proptest! {
                 LedgerAction::Hold { count } => {
                     let host = NodeId::from_u64(0);
                     let hold = HoldReservationRequest { host, request, acceptable_gpus: 0xffff, count, active_gpu_mask: 0, age_seconds: 0 };
-                    let answer = ledger.hold_job(at_seconds(now), hold, ReservationOwner::default(), held_job());
+                    let answer = ledger.hold(at_seconds(now), hold, ReservationOwner::default(), held_job());
                     let held = if let HoldReservationAnswer::Held { devices, .. } = answer { Some(devices) } else { None };
                     if let Some(grant) = grants.iter_mut().find(|grant| grant.request == request) {
                         prop_assert_eq!(held, Some(grant.devices));

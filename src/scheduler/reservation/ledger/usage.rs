@@ -7,8 +7,6 @@ use std::collections::BTreeMap;
 use std::f64::consts::LN_2;
 use std::time::Duration;
 
-use super::request::User;
-
 const USAGE_HALF_LIFE: Duration = Duration::from_secs(24 * 3_600);
 
 /// An account is dropped below this past share. One second of use stays above it for days.
@@ -35,7 +33,7 @@ struct Account {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct UsageAccounts(BTreeMap<User, Account>);
+pub(super) struct UsageAccounts(BTreeMap<String, Account>);
 
 impl UsageAccounts {
     /// Lets time pass at the current shares.
@@ -47,7 +45,7 @@ impl UsageAccounts {
         });
 
         while self.0.len() > ACCOUNTS_MAX {
-            let lowest_share_user = self.shares().min_by(|a, b| a.1.total_cmp(&b.1)).map(|(user, _)| user.clone());
+            let lowest_share_user = self.shares().min_by(|a, b| a.1.total_cmp(&b.1)).map(|(user, _)| user.to_owned());
             self.0.retain(|user, _| Some(user) != lowest_share_user.as_ref());
         }
     }
@@ -55,14 +53,14 @@ impl UsageAccounts {
     /// Replaces all current holdings. `share_of` gives their dominant share.
     pub fn set_holdings<'a>(
         &mut self,
-        grants: impl Iterator<Item = (&'a User, Holdings)>,
+        grants: impl Iterator<Item = (&'a str, Holdings)>,
         share_of: impl Fn(Holdings) -> f64,
     ) {
         self.0.values_mut().for_each(|account| account.holdings = Holdings::default());
         for (user, held) in grants {
             let total = match self.0.get_mut(user) {
                 Some(account) => &mut account.holdings,
-                None => &mut self.0.entry(user.clone()).or_default().holdings,
+                None => &mut self.0.entry(user.to_owned()).or_default().holdings,
             };
             total.gpus += held.gpus;
             total.cpus = total.cpus.saturating_add(held.cpus);
@@ -74,15 +72,15 @@ impl UsageAccounts {
     }
 
     /// The current plus the past share. The user with the lowest is served first.
-    pub fn share(&self, user: &User) -> f64 {
+    pub fn share(&self, user: &str) -> f64 {
         self.0.get(user).map_or(0.0, |account| account.current_share + account.past_share)
     }
 
-    pub fn shares(&self) -> impl Iterator<Item = (&User, f64)> {
-        self.0.iter().map(|(user, account)| (user, account.current_share + account.past_share))
+    pub fn shares(&self) -> impl Iterator<Item = (&str, f64)> {
+        self.0.iter().map(|(user, account)| (user.as_str(), account.current_share + account.past_share))
     }
 
-    pub fn gpu_count_held_by(&self, user: &User) -> u32 {
+    pub fn gpu_count_held_by(&self, user: &str) -> u32 {
         self.0.get(user).map_or(0, |account| account.holdings.gpus)
     }
 }

@@ -7,7 +7,7 @@
 use super::ReservationLedger;
 use super::grant::ReservationOwner;
 use super::plan::Pool;
-use super::request::{ALL_GPUS_MASK, Demand, User};
+use super::request::{ALL_GPUS_MASK, Demand};
 use crate::model::Timestamp;
 use crate::model::job::{HeldJob, Resources};
 
@@ -23,13 +23,11 @@ pub struct GrantedGpuMasks {
 /// A reservation that has a holder.
 #[derive(Clone, Copy, Debug)]
 pub struct RunningJob<'a> {
-    /// The request number of its claim.
-    pub request: u64,
-    /// `None` for an older holder.
-    pub job: Option<&'a HeldJob>,
+    /// The job, as its holder describes it.
+    pub job: &'a HeldJob,
     /// The holder. The name is present even if this host does not share names.
     pub owner: &'a ReservationOwner,
-    /// The user who claimed it, if the claim named one.
+    /// The user who claimed it, unless the holder came without a grant.
     pub submitter: Option<&'a str>,
     /// One bit per GPU.
     pub gpu_mask: u32,
@@ -61,10 +59,9 @@ impl ReservationLedger {
         self.grants.iter().filter_map(|grant| {
             let holder = grant.holder.as_ref()?;
             Some(RunningJob {
-                request: grant.request,
-                job: holder.job.as_ref(),
+                job: &holder.job,
                 owner: &holder.owner,
-                submitter: grant.claimant.as_ref().and_then(User::name),
+                submitter: grant.claimant.as_deref(),
                 gpu_mask: grant.gpu_mask(),
                 resources: sum([(grant.devices, grant.cpus, grant.memory_mib)].into_iter()),
                 started_at: grant.granted_at,
@@ -121,9 +118,9 @@ impl ReservationLedger {
             .fold(0, |count: usize, request| count.saturating_add(request.followers as usize).saturating_add(1))
     }
 
-    /// Each named user's current plus past share. The lowest is served first, and a user who is not listed has none.
+    /// Each user's current plus past share. The lowest is served first, and a user who is not listed has none.
     pub fn user_shares(&self) -> impl Iterator<Item = (&str, f64)> {
-        self.usage.shares().filter_map(|(user, share)| Some((user.name()?, share)))
+        self.usage.shares()
     }
 
     /// The resources that are kept idle for each waiting request that has asked for this. The plan also keeps resources

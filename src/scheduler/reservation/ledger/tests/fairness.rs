@@ -111,17 +111,21 @@ fn plain_claims_are_shared_fairly_between_submitting_hosts() {
 }
 
 #[test]
+fn plain_claim_is_last_among_equals() {
+    let mut ledger = full_ledger();
+    assert_eq!(ledger.submit_plain_claim(1, 2, job_claim(10)), NotNow(0));
+    assert_eq!(dated("bob", 11, 11).ask(&mut ledger, 2).0, NotNow(0));
+    assert_eq!(ledger.submit_plain_claim(3, 2, job_claim(10)), NotNow(1));
+}
+
+#[test]
 fn queue_limits_leave_room_for_other_users() {
     let mut ledger = full_ledger();
     let mut numbers = 10..;
     for (index, user) in ["ada", "bob", "cat", "dan"].into_iter().enumerate() {
         for number in numbers.by_ref().take(WAITERS_PER_USER_MAX + 2) {
             let TestJob { claim, details, .. } = job(user, number, 1);
-            ledger.queue.enqueue(
-                at_seconds(0),
-                &request::Request::from_detailed_claim(LOGIN_HOST, claim, &details),
-                true,
-            );
+            ledger.queue.enqueue(at_seconds(0), &request::Request::new(LOGIN_HOST, claim, &details), true);
         }
         assert_eq!(ledger.waiting_count(), (index + 1) * WAITERS_PER_USER_MAX);
     }

@@ -12,7 +12,7 @@ fn hold_unwatched(ledger: &mut ReservationLedger, second: u64, uid: u32) -> Hold
         active_gpu_mask: 1,
         age_seconds: 0,
     };
-    ledger.hold_job(at_seconds(second), hold, ReservationOwner { uid, pid: None, name: None }, held_job())
+    ledger.hold(at_seconds(second), hold, ReservationOwner { uid, pid: None, name: None }, held_job())
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn busy_gpus_cost_no_credit() {
             assert_eq!(ledger.submit_claim(round * 30, 1, claim(round as u32, 4)), Given(0b1111));
             ledger.record_gpu_sample(at_seconds(round * 30 + 1), (0b1111, idle_gpu_mask));
         }
-        assert_eq!(ledger.credits.is_exhausted(at_seconds(571), &User::Named("user1".to_owned())), is_exhausted);
+        assert_eq!(ledger.credits.is_exhausted(at_seconds(571), "user1"), is_exhausted);
     }
 }
 
@@ -123,7 +123,7 @@ fn user_at_queue_limit_displaces_nobody() {
     let mut queue = Queue::default();
     let mut is_queued = |user, number| {
         let TestJob { claim, details, .. } = job(user, number, 1);
-        let request = request::Request::from_detailed_claim(LOGIN_HOST, claim, &details);
+        let request = request::Request::new(LOGIN_HOST, claim, &details);
         queue.enqueue(at_seconds(0), &request, true).is_some()
     };
     let limit = queue::WAITERS_PER_USER_MAX as u32;

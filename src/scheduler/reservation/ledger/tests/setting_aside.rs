@@ -91,14 +91,10 @@ fn gpus_are_set_aside_again_when_blocking_job_ends() {
 }
 
 #[test]
-fn older_client_pays_for_idle_gpus() {
+fn nothing_is_set_aside_for_a_plain_claim() {
     let mut ledger = ledger_with_long_job();
-    ledger.submit_plain_claim(0, 2, queued_claim(1, 4));
-    // Three idle GPUs use up the credit in 600 s.
-    for (seconds, set_aside) in [(599, 0b1110), (2, 0)] {
-        ledger.fast_forward(Duration::from_secs(seconds));
-        assert_eq!(ledger.set_aside_gpus(), set_aside);
-    }
+    assert_eq!(ledger.submit_plain_claim(0, 2, queued_claim(1, 4)), NotNow(0));
+    assert_eq!(ledger.set_aside_gpus(), 0);
 }
 
 #[test]
