@@ -9,14 +9,12 @@ use crate::readme::{Block, code_blocks};
 use crate::real_ssh::Lab;
 use crate::skip;
 
-/// Sets up what the recipes assume: resolvable names, some files, a repository and sudo.
+/// Sets up what the recipes assume: resolvable names, a repository and sudo.
 const SETUP_SCRIPT: &str = r#"
 printf '127.0.0.1 ada\n127.0.0.2 node1\n127.0.0.3 node2\n127.0.0.4 node3\n' >/tmp/hosts
 mount --bind /tmp/hosts /etc/hosts
-mkdir -p /tmp/reader/results
+mkdir -p /tmp/reader
 cd /tmp/reader
-echo big >big.tar
-echo 42 >results/answer
 mkdir -p ~/.parallel
 touch ~/.parallel/will-cite
 mount -t tmpfs tmpfs /etc/clustershell/groups.conf.d
@@ -59,7 +57,6 @@ fn documented_shell_recipes_run_successfully() {
         };
         assert!(expected.iter().all(|line| outcome.stdout.contains(line)), "{lines}\n{outcome:?}");
     }
-    assert_eq!(lab.stdout_of("cat /tmp/results/answer"), "42\n");
 }
 
 #[test]

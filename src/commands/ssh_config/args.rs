@@ -16,7 +16,7 @@ use crate::os::process::identity::ProcessIdentity;
 use crate::scheduler::placement::{Filter, HostPattern};
 
 const SSH_CONFIG_EXAMPLES: &[(&str, &str)] = &[
-    ("peermon ssh-config install && scp big.tar lab:", "Copy a file to the best host."),
+    ("peermon ssh-config install && ssh lab", "Log in to the best host."),
     ("peermon ssh-config install --name bigmem -m", "Add an alias that chooses by available memory."),
     ("peermon ssh-config install --sticky", "Keep the same host across connections."),
     ("ssh -G lab | grep -i host", "Show the current choice without connecting."),
