@@ -34,7 +34,7 @@ pub struct Daemon {
 }
 
 impl Daemon {
-    /// Starts a daemon with `settings` as its peermon.toml.
+    /// Starts a daemon without a key, with `settings` in its peermon.toml.
     pub fn start(settings: &str) -> Self {
         Self::start_from(binary(), settings)
     }
@@ -43,6 +43,7 @@ impl Daemon {
     pub fn start_from(executable: PathBuf, settings: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         std::fs::DirBuilder::new().mode(0o700).create(dir.path().join("peermon")).unwrap();
+        let settings = format!("{settings}\n[gossip]\nrequire_key = false\n");
         std::fs::write(dir.path().join("peermon/peermon.toml"), settings).unwrap();
         let process = Command::new(&executable)
             .args(["daemon", "-u", "--no-tcp", "-n", "300", "--advertise", "127.0.0.1", "--log", "error"])

@@ -22,6 +22,7 @@ pub fn time_logins() -> bool {
     lab.stdout_as("ada", "mkdir -p ~/.config/peermon && echo node1 >~/.config/peermon/machines.txt");
     lab.stdout_as("ada", "peermon daemon --user --detach");
     lab.stdout_as("ada", "ssh node1 'mkdir -p .config/peermon && echo desk >.config/peermon/machines.txt'");
+    lab.stdout_as("ada", "ssh node1 'umask 077; cat >.config/peermon/gossip.key' <~/.config/peermon/gossip.key");
     lab.stdout_as("ada", "ssh node1 /mnt/peermon daemon --user --detach");
     eventually(|| {
         let outcome = lab.run_as("ada", "peermon ssh --exclude-self -- hostname");

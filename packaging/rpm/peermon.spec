@@ -56,9 +56,11 @@ if [ -f $key ] && [ "$(stat -c %%U:%%a $key)" = root:600 ]; then
     chmod 640 $key
 fi
 systemctl daemon-reload >/dev/null 2>&1 || :
+# An upgrade keeps a daemon that is running without a key open.
+upgrade=
+[ $1 -eq 1 ] || upgrade=--upgrade
+[ -e $key ] || /usr/bin/peermon setup network $upgrade 2>&1 | sed 's/^install\.sh: //' >&2
 if [ $1 -eq 1 ]; then
-    # Generate a key only on first installation, so that an upgrade does not split an open network.
-    [ -e $key ] || /usr/bin/peermon keygen $key || :
     advise_on_private_daemon
     # 80-peermon.preset enables the service unless a local preset overrides it.
     systemctl preset peermon.service >/dev/null 2>&1 || :

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use procfs::process::Process;
 
-use crate::config::paths::{DaemonPaths, DaemonScope};
+use crate::config::paths::DaemonScope;
 use crate::config::values::Port;
 use crate::config::{DaemonConfigSources, Environment, FileSettings, system_install};
 use crate::os::net::{listeners, udp};
@@ -16,6 +16,9 @@ use crate::os::shell;
 /// What to do about a daemon that waits for an address on a machine without a network.
 pub(crate) const LOOPBACK_ADVICE: &str =
     "to connect daemons on a machine without a network, restart it with --advertise 127.0.0.1";
+
+/// Starts a private daemon without a service.
+pub(crate) const START_PRIVATE: &str = "peermon daemon --user --detach";
 
 /// The first gossip port that is suggested for a second daemon.
 const SECOND_GOSSIP_PORT: u16 = 1300;
@@ -42,27 +45,8 @@ pub(crate) fn service(scope: DaemonScope, action: &str) -> Option<String> {
 pub(crate) fn start(scope: DaemonScope) -> String {
     service(scope, "start").unwrap_or_else(|| match scope {
         DaemonScope::System => shell::sudo_peermon("daemon --detach"),
-        DaemonScope::User => start_private(),
+        DaemonScope::User => START_PRIVATE.to_owned(),
     })
-}
-
-/// Starts a private daemon without a service. It gets a key unless the user has chosen otherwise.
-pub(crate) fn start_private() -> String {
-    const START: &str = "peermon daemon --user --detach";
-    let environment = Environment::of_process();
-    let Some(paths) = DaemonPaths::for_scope(DaemonScope::User, &environment) else { return START.to_owned() };
-    let has_key_setting = FileSettings::read(&paths.settings)
-        .is_ok_and(|(file, _)| file.gossip.require_key.is_some() || file.gossip.key_file.is_some());
-    if has_key_setting || paths.key.exists() {
-        return START.to_owned();
-    }
-
-    // If the private daemon is the default here, a start without `--user` creates its key. Otherwise `--user` is
-    // needed, and the key must be created first.
-    match system_install::default_scope(&environment) {
-        DaemonScope::User => "peermon daemon --detach".to_owned(),
-        DaemonScope::System => format!("peermon keygen {} && {START}", shell::quote_path(&paths.key)),
-    }
 }
 
 /// Starts a daemon that accepts work beside the collector on `collector_port`. Returns `None` if the settings would

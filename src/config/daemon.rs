@@ -59,8 +59,8 @@ pub struct DaemonSettings {
     pub valid_ips: DefaultOrExplicitPath,
     /// The cluster key file.
     pub key: DefaultOrExplicitPath,
-    /// Whether to refuse to start without a key.
-    pub require_key: bool,
+    /// Whether a key is required. If this is unset, one is required too, but the daemon may create it.
+    pub require_key: Option<bool>,
     /// Whether to sign this host's records.
     pub signs_records: bool,
     /// Whether to search DNS for peers if no seed hosts are listed.
@@ -209,7 +209,7 @@ impl DaemonConfigSources {
             seeds: DefaultOrExplicitPath::new(gossip.machines, paths.seeds),
             valid_ips: DefaultOrExplicitPath::new(gossip.valid_ips, paths.valid_ips),
             key: DefaultOrExplicitPath::new(gossip.key_file, paths.key),
-            require_key: gossip.require_key.unwrap_or(false),
+            require_key: gossip.require_key,
             signs_records: gossip.authentic.unwrap_or(true),
             discovery: gossip.discovery.unwrap_or(true),
             network: gossip.network.unwrap_or_default(),
@@ -284,7 +284,7 @@ mod tests {
         assert_eq!(settings.seeds, DefaultOrExplicitPath::Explicit(dir.path().join("peermon/m")));
         assert_eq!(settings.valid_ips, DefaultOrExplicitPath::Default(dir.path().join("peermon/valid_ips.txt")));
         assert_eq!(settings.client_port, Port::CLIENT);
-        assert!(settings.tcp && !settings.is_monitor_only && !settings.require_key);
+        assert!(settings.tcp && !settings.is_monitor_only && settings.require_key.is_none());
     }
 
     #[test]

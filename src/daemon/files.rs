@@ -52,6 +52,9 @@ pub enum ConfigFileError {
     /// `require_key` is set.
     #[error("require_key is set, but {} does not exist", .0.display())]
     KeyRequired(PathBuf, TrustedOwners),
+    /// The default key file does not exist, and `require_key` is not set.
+    #[error("this host has no cluster key: {} does not exist", .0.display())]
+    NoKey(PathBuf, TrustedOwners),
 }
 
 /// The paths of the configuration files in use.
@@ -123,13 +126,28 @@ pub(super) fn read_valid_ips(settings: &DaemonSettings) -> Result<NetworkList, C
     Ok(list)
 }
 
-/// Reads the keys. Without a key file, returns the keyring of an open network.
+/// Reads the keys. Without a key file, returns the keyring of an open network if the settings ask for that.
 pub(super) fn read_keyring(settings: &DaemonSettings) -> Result<Keyring, ConfigFileError> {
     let trusted = trusted_owners(settings.scope, privileges::current_uid());
-    match load_keyring(&settings.key, trusted)? {
-        Some(keyring) => Ok(keyring),
-        None if settings.require_key => Err(ConfigFileError::KeyRequired(settings.key.path().into(), trusted)),
+    if let Some(keyring) = load_keyring(&settings.key, trusted)? {
+        return Ok(keyring);
+    }
+    match missing_key_error(settings.require_key, settings.key.path(), trusted) {
+        Some(error) => Err(error),
         None => Ok(Keyring::for_open_network(settings.network.as_str())),
+    }
+}
+
+/// Why a daemon cannot run without the key at `path`, or `None` if it can.
+pub(crate) fn missing_key_error(
+    require_key: Option<bool>,
+    path: &Path,
+    trusted: TrustedOwners,
+) -> Option<ConfigFileError> {
+    match require_key {
+        Some(false) => None,
+        Some(true) => Some(ConfigFileError::KeyRequired(path.into(), trusted)),
+        None => Some(ConfigFileError::NoKey(path.into(), trusted)),
     }
 }
 

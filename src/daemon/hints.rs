@@ -46,6 +46,11 @@ pub(crate) fn file_error_hint(error: &ConfigFileError) -> String {
         // Do not suggest `peermon join`, which would not write to a key file that only an option names.
         ConfigFileError::NoKeyFile(path, trusted) => copy_key_hint(path, *trusted),
         ConfigFileError::KeyRequired(path, trusted) => missing_key_hint(path, *trusted),
+        ConfigFileError::NoKey(path, trusted) => format!(
+            "{}; for an open network, as in PeerMon 1.1: {}",
+            missing_key_hint(path, *trusted),
+            open_network_command(*trusted)
+        ),
         ConfigFileError::Key { error, .. } => error.hint().to_owned(),
     }
 }
@@ -57,6 +62,14 @@ pub(crate) fn missing_key_hint(path: &Path, trusted: TrustedOwners) -> String {
         KeyKind::Private | KeyKind::DnsTimer => "peermon join --user".to_owned(),
     };
     format!("run {join} HOST, or {}", copy_key_hint(path, trusted))
+}
+
+/// The command that lets a daemon run without a key.
+pub(crate) fn open_network_command(trusted: TrustedOwners) -> String {
+    match trusted.kind {
+        KeyKind::System => shell::peermon_as_root("settings set gossip.require_key false"),
+        KeyKind::Private | KeyKind::DnsTimer => "peermon settings set --user gossip.require_key false".to_owned(),
+    }
 }
 
 /// Suggests copying the key, and only then generating one, because a new key separates a host from its network.

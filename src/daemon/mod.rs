@@ -17,6 +17,7 @@ mod gpu_locks;
 mod hints;
 mod last_rows;
 mod log;
+mod missing_key;
 mod net;
 mod notify;
 mod reload;
@@ -48,8 +49,10 @@ use crate::os::process::restarts::FailedStartCounter;
 use crate::os::shell;
 
 pub use demo_users::{DEMO_USERS_VAR, FIRST_DEMO_UID};
+pub(crate) use files::missing_key_error;
 pub use files::{ConfigFileError, load_keyring, load_seeds, load_valid_ips, trusted_owners};
-pub(crate) use hints::{file_error_hint, missing_key_hint, settings_error_hint};
+pub(crate) use hints::{file_error_hint, missing_key_hint, open_network_command, settings_error_hint};
+pub(crate) use missing_key::should_create_key;
 pub use net::address::{IdentityError, address_preference};
 pub use net::seeds::resolve_with_timeout;
 pub use sensors::helper::{CHECKS_DIR, EXIT_ON_STDIN_EOF_VAR};
@@ -90,6 +93,11 @@ pub fn runtime_dirs(source: &DaemonConfigSources, detached: bool) -> Vec<PathBuf
         (DaemonScope::User, Some(session)) if !detached => vec![session],
         (DaemonScope::User, _) => dirs.detached_daemon_dirs,
     }
+}
+
+/// How many hosts, including its own, are in the daemon's stored history. `None` if there is no readable history.
+pub(crate) fn recorded_host_count(source: &DaemonConfigSources, settings: &DaemonSettings) -> Option<usize> {
+    store::history::recorded_host_count(&threads::drain_file_path(source, settings).with_extension("history"))
 }
 
 /// Runs a daemon until TERM or INT.
@@ -165,7 +173,7 @@ fn wait_for_shutdown(signals: &mut Signals, threads: &Threads) {
 }
 
 /// The warning that gossip is unauthenticated.
-pub(crate) fn open_network_warning(key: &Path) -> String {
+fn open_network_warning(key: &Path) -> String {
     let key = shell::quote_path(key);
     format!(
         "this network is open: anyone who can reach its UDP port can join and send false data. \

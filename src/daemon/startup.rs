@@ -6,13 +6,14 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use nix::unistd::gethostname;
+use nix::unistd::{AccessFlags, access, gethostname};
 use tracing::{info, warn};
 
 use super::clients::colleagues::SharedSocketListener;
 use super::file_limit::{FILE_LIMIT_MIN, FILE_LIMIT_TARGET};
 use super::files::{ConfigFileError, read_keyring, read_seeds, read_valid_ips};
 use super::log::Log;
+use super::missing_key::should_create_key;
 use super::net::address::{self, AddressTracker, IdentityError};
 use super::net::seeds;
 use super::{StartOptions, runtime_dirs};
@@ -207,8 +208,18 @@ impl InitialConfig {
 pub(super) fn check_config(settings: &DaemonSettings) -> Result<(), StartError> {
     let target_account = account_to_switch_to(settings.scope)?;
     let name = host_name(settings)?;
+    // A key that the daemon will create is not missing.
+    let mut settings = settings.clone();
+    if should_create_key(&settings) && may_create_file(settings.key.path()) {
+        settings.require_key = Some(false);
+    }
+
     drop_privileges(settings.scope, target_account)?;
-    InitialConfig::read(settings, name, None).map(|files| files.address_tracker.warn_if_no_address())
+    InitialConfig::read(&settings, name, None).map(|files| files.address_tracker.warn_if_no_address())
+}
+
+fn may_create_file(path: &Path) -> bool {
+    path.ancestors().find(|dir| dir.exists()).is_some_and(|dir| access(dir, AccessFlags::W_OK).is_ok())
 }
 
 impl Listeners {
@@ -254,7 +265,7 @@ impl Listeners {
     }
 }
 
-fn account_to_switch_to(daemon_scope: DaemonScope) -> Result<Option<Account>, StartError> {
+pub(super) fn account_to_switch_to(daemon_scope: DaemonScope) -> Result<Option<Account>, StartError> {
     let current_uid = privileges::current_uid();
     match (daemon_scope, current_uid) {
         (DaemonScope::User, _) => Ok(None),

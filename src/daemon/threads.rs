@@ -326,7 +326,7 @@ fn start_helpers(
 
 /// The path of the drain file, which records that this host accepts no new work. The history and the sshd marker use
 /// the same path with other extensions.
-fn drain_file_path(source: &DaemonConfigSources, settings: &DaemonSettings) -> PathBuf {
+pub(super) fn drain_file_path(source: &DaemonConfigSources, settings: &DaemonSettings) -> PathBuf {
     let dir = state_dir(settings.scope, &source.environment, privileges::current_uid());
     let name = format!("{}.drained", settings.client_port);
     let path = dir.join(&name);

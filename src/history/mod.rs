@@ -190,6 +190,12 @@ pub struct History {
 }
 
 impl History {
+    /// The number of hosts that have a log.
+    #[must_use]
+    pub fn logged_host_count(&self) -> usize {
+        self.logs.len()
+    }
+
     /// An empty history that retains `hours`. User counts are recorded only if `should_record_user_counts` is set.
     #[must_use]
     pub fn new(now: Timestamp, hours: u16, should_record_user_counts: bool) -> Self {

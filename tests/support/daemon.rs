@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use nix::sys::signal::Signal;
 use peermon::client::{self, Client, Daemon};
+use peermon::cluster::session::format_key_file;
 use peermon::config::Environment;
 use peermon::model::NodeId;
 
@@ -94,7 +95,16 @@ impl Host {
     /// Replaces the daemon with `command`, for a test that needs its own command line. Does not wait for it.
     pub fn spawn(&mut self, command: &mut Command) {
         self.stop();
+        self.share_key();
         self.daemon = Some(Process(command.stderr(File::create(self.path("log")).unwrap()).spawn().unwrap()));
+    }
+
+    /// Gives the host the key of all hosts, unless the test has chosen a key or an open network.
+    fn share_key(&self) {
+        let key = ".config/peermon/gossip.key";
+        if !self.path(key).exists() && !self.read_text(".config/peermon/peermon.toml").contains("require_key") {
+            self.write(key, format_key_file(&std::array::from_fn(|index| index as u8 * 7)));
+        }
     }
 
     pub fn stop(&mut self) {

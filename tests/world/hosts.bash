@@ -199,11 +199,19 @@ use_gpu() {
     echo $(($3 << 29)) >"$device/mem_info_vram_used"
 }
 
-# write_seeds HOME NETWORK SEED...
+# write_seeds HOME NETWORK SEED...: also writes the key that all hosts share.
 write_seeds() {
     mkdir -p "$1/.config/peermon"
     echo "$2" >"$1/.config/peermon/valid_ips.txt"
     printf '%s\n' "${@:3}" >"$1/.config/peermon/machines.txt"
+    (umask 077 && echo lab | sha256sum | cut -c -64 >"$1/.config/peermon/gossip.key")
+}
+
+# copy_system_config HOME: makes the files of write_seeds those of the system daemons, in $LAB_DIR/etc.
+copy_system_config() {
+    mkdir -p "$LAB_DIR/etc"
+    cp "$1"/.config/peermon/*.txt "$LAB_DIR/etc"
+    [ -e "$LAB_DIR/etc/gossip.key" ] || install -o peermon -m 600 "$1/.config/peermon/gossip.key" "$LAB_DIR/etc"
 }
 
 # spawn_daemon HOST PROGRAM [OPTION...]: the daemon reports the host's fake metrics.

@@ -172,7 +172,7 @@ fn user_install_stays_open_only_with_settings() {
     machine.install("--user --open");
     // Early releases did not record that choice.
     machine.stdout_of("sed -i /^require_key/d ~/.config/peermon/peermon.toml");
-    machine.install("--user");
+    check_contains(&machine.install_with("", "--user").stderr, &["require_key = false was written"]);
     check_contains(&machine.peermon("query --status --json"), &[r#""keyed":false"#]);
 
     machine.stdout_of("rm -r ~/.config/peermon");

@@ -181,13 +181,16 @@ fn second_machine_joins_only_with_correct_code() {
 #[test]
 fn upgrade_keeps_open_network_and_warns() {
     let Some(machine) = fresh_machine() else { return };
-    install(&machine, "");
+    install(&machine, "--open");
     // Simulate an older installation that has no key.
     machine.stdout_of("sed -i /^require_key/d /etc/peermon/peermon.toml");
-    machine.stdout_of("rm /etc/peermon/gossip.key && echo newer >>/mnt/peermon");
+    machine.stdout_of("rm /etc/peermon/valid_ips.txt && echo newer >>/mnt/peermon");
     let outcome = install(&machine, "");
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
-    check_contains(&outcome.stderr, &["this network is open: anyone who can reach UDP port 1288 can "]);
+    check_contains(
+        &outcome.stderr,
+        &["require_key = false was written", "this network is open: anyone who can reach UDP port 1288 can "],
+    );
     check_contains(
         &outcome.stdout,
         &["\nTo protect this open network with a key, run here:\n    sudo ./install.sh --new-key\n"],

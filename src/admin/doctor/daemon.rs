@@ -231,7 +231,7 @@ fn diagnose_missing_daemon(input: &DoctorInput, symptom: &str) -> Finding {
                     services::root_service_command("start", "peermon")
                 }
                 DaemonScope::System => shell::sudo_peermon("daemon --detach"),
-                DaemonScope::User => daemon_commands::start_private(),
+                DaemonScope::User => daemon_commands::START_PRIVATE.to_owned(),
             };
             DoctorCheck::Daemon.fail(format!("{symptom}, and UDP port {port} is not in use{log}"), start_command)
         }

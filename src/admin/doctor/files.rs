@@ -197,8 +197,14 @@ fn underlying_io_error(error: &ConfigFileError) -> Option<&io::Error> {
         | ConfigFileError::ValidIps(_)
         | ConfigFileError::NoKeyFile(..)
         | ConfigFileError::Key { .. }
+        | ConfigFileError::NoKey(..)
         | ConfigFileError::KeyRequired(..) => None,
     }
+}
+
+/// Whether no daemon runs, and the next one creates its key.
+fn will_create_key(input: &DoctorInput) -> bool {
+    input.running_daemon.is_err() && input.settings.as_ref().is_ok_and(daemon::should_create_key)
 }
 
 /// Whether the error is an expected denial: only root and the daemon's user need access.
@@ -285,9 +291,9 @@ pub(crate) fn check_files(input: &DoctorInput, config_files: &ConfigFiles) -> Fi
     }
 
     if let (Ok(KeyStatus::None), Ok(settings)) = (&config_files.key, &input.settings)
-        && settings.require_key
+        && let Some(error) = daemon::missing_key_error(settings.require_key, input.files.key.path(), trusted_ids)
+        && !will_create_key(input)
     {
-        let error = ConfigFileError::KeyRequired(input.files.key.path().into(), trusted_ids);
         return DoctorCheck::Files.fail(error.to_string(), file_error_hint(&error));
     }
 
@@ -445,10 +451,12 @@ pub(crate) fn check_key(input: &DoctorInput, config_files: &ConfigFiles) -> Find
             keygen_fix(),
         ),
         (Err(_), Ok(KeyStatus::Keys(_) | KeyStatus::Unreadable)) => DoctorCheck::Key.ok("a cluster key is configured"),
-        (Err(_), Ok(KeyStatus::None)) if input.daemon_scope == DaemonScope::User && !input.files.settings.exists() => {
+        (Err(_), Ok(KeyStatus::None)) if will_create_key(input) => {
             DoctorCheck::Key.skip("no cluster key exists yet (see daemon)")
         }
-        (Err(_), Ok(KeyStatus::None)) if input.settings.as_ref().is_ok_and(|settings| settings.require_key) => {
+        (Err(_), Ok(KeyStatus::None))
+            if !input.settings.as_ref().is_ok_and(|settings| settings.require_key == Some(false)) =>
+        {
             DoctorCheck::Key.skip("the key file is missing (see files)")
         }
         (Err(_), Ok(KeyStatus::None)) => DoctorCheck::Key.warn(

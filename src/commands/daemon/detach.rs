@@ -17,7 +17,6 @@ use crate::config::paths::{DaemonScope, socket_path};
 use crate::config::seeds::HostAddress;
 use crate::config::values::Port;
 use crate::daemon;
-use crate::model::DaemonStatus;
 use crate::os::blocking::Blocking;
 use crate::os::process::{background, privileges};
 use crate::os::threads;
@@ -45,7 +44,7 @@ pub(crate) fn detach_from_caller() {
 }
 
 /// Starts the daemon in the background and waits until it answers.
-pub(crate) fn run(source: &DaemonConfigSources, client_port: Port) -> Result<DaemonStatus, Failure> {
+pub(crate) fn run(source: &DaemonConfigSources, client_port: Port) -> Result<(), Failure> {
     let to_failure = |error: io::Error| {
         Failure::new(
             Exit::Failed,
@@ -85,8 +84,8 @@ pub(crate) fn run(source: &DaemonConfigSources, client_port: Port) -> Result<Dae
             let code = status.code().unwrap_or(128 + status.signal().unwrap_or(0));
             std::process::exit(code);
         }
-        if let Some(status) = query_status(endpoints(), source, &daemon) {
-            return Ok(status);
+        if answers(endpoints(), source, &daemon) {
+            return Ok(());
         }
         if start_time.elapsed() > STARTUP_TIMEOUT {
             let message =
@@ -97,14 +96,10 @@ pub(crate) fn run(source: &DaemonConfigSources, client_port: Port) -> Result<Dae
     }
 }
 
-fn query_status(
-    mut endpoints: impl Iterator<Item = DaemonSelector>,
-    source: &DaemonConfigSources,
-    daemon: &Child,
-) -> Option<DaemonStatus> {
-    endpoints.find_map(|endpoint| {
+fn answers(mut endpoints: impl Iterator<Item = DaemonSelector>, source: &DaemonConfigSources, daemon: &Child) -> bool {
+    endpoints.any(|endpoint| {
         let status = Client::connect(&endpoint, &source.environment).and_then(|mut client| client.status());
-        status.ok().filter(|status| status.pid == daemon.id())
+        status.is_ok_and(|status| status.pid == daemon.id())
     })
 }
 

@@ -7,8 +7,8 @@
 pub mod args;
 mod conflict;
 mod detach;
+pub(super) mod key;
 mod local_seed;
-mod private;
 mod stop;
 
 use std::env;
@@ -70,18 +70,23 @@ pub(super) fn run(args: &DaemonArgs, console: &Console) -> Result<Exit, Failure>
     if detached {
         detach::detach_from_caller();
     }
-    if is_private_by_default && !detached {
-        // Check for a running daemon before `prepare` creates a key, which that daemon would adopt at its next reload.
-        if let Some(failure) = conflict::find(&settings, &environment) {
+    if !detached {
+        let should_create_key = daemon::should_create_key(&settings);
+        // Check for a running daemon before creating a key, which that daemon would adopt at its next reload.
+        if (is_private_by_default || should_create_key)
+            && let Some(failure) = conflict::find(&settings, &environment)
+        {
             return Err(failure);
         }
-        private::prepare(&settings, console)?;
+        if is_private_by_default {
+            console.info("there is no system installation; starting a private daemon (--user)");
+        }
+        if should_create_key {
+            key::create(&settings, console)?;
+        }
     }
     if args.detach {
-        // The daemon's own warning goes to its log file.
-        if !detach::run(&source, settings.client_port)?.keyed {
-            console.warn(daemon::open_network_warning(settings.key.path()));
-        }
+        detach::run(&source, settings.client_port)?;
         local_seed::wait_until_joined(&settings, &environment, console);
         return Ok(Exit::Success);
     }
@@ -191,10 +196,10 @@ fn start_failure(error: StartError) -> Failure {
         StartError::DaemonUserMissing => {
             let adduser_command =
                 format!("{}adduser --system --group {}", shell::sudo_prefix(), privileges::DAEMON_USER);
-            (Exit::Usage, format!("{adduser_command}; or, for a private network: {}", daemon_commands::start_private()))
+            (Exit::Usage, format!("{adduser_command}; or, for a private network: {}", daemon_commands::START_PRIVATE))
         }
         StartError::NotRoot => {
-            (Exit::Usage, format!("use sudo; or, for a private network: {}", daemon_commands::start_private()))
+            (Exit::Usage, format!("use sudo; or, for a private network: {}", daemon_commands::START_PRIVATE))
         }
         StartError::HostName { .. } => (Exit::Usage, "set a valid host name with --name NAME".to_owned()),
         StartError::Bind(bind) if bind.is_in_use() => (

@@ -11,7 +11,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::stat::{Mode, umask};
 use nix::unistd::{AccessFlags, Pid, access, gethostname};
 
-use super::daemon::settings_failure;
+use super::daemon::{key, settings_failure};
 use super::invite::args::{Inviter, JoinArgs};
 use super::keygen;
 use super::settings::args::SettingsFileArgs;
@@ -31,6 +31,8 @@ use crate::config::values::NetworkName;
 use crate::config::{
     AllowedFileTypes, DaemonConfigSources, DaemonSettings, Environment, FileSettings, system_install, valid_ips,
 };
+use crate::daemon;
+use crate::model::DaemonStatus;
 use crate::os::clock;
 use crate::os::fs::{atomic_file, nfs, text_file};
 use crate::os::net::peer::{HIDDEN_PEER_REASON, kernel_hides_peers};
@@ -50,8 +52,24 @@ fn has_only_private_daemon() -> bool {
         && LocalDaemonConfig::for_scope(DaemonScope::User).is_ok_and(|config| config.connect_daemon().is_some())
 }
 
-fn running_system_daemon_config() -> Option<LocalDaemonConfig> {
-    LocalDaemonConfig::for_scope(DaemonScope::System).ok().filter(|config| config.connect_daemon().is_some())
+/// Fails if `inviter` has the port of this host's system daemon. The caller has then probably forgotten sudo, and would
+/// copy the lab's key into their home directory.
+fn refuse_system_network(inviter: &HostAddress) -> Result<(), Failure> {
+    let port = match inviter {
+        HostAddress::Address(address) => address.port(),
+        HostAddress::Name(_, port) => *port,
+    };
+    let system_daemon = LocalDaemonConfig::for_scope(DaemonScope::System).ok().and_then(|config| config.status());
+    if system_daemon.is_none_or(|status| status.port != port) {
+        return Ok(());
+    }
+
+    let host = shell::quote(&inviter.to_string());
+    let hint = format!(
+        "for a private daemon, add --user; for the system's, run: {}",
+        shell::sudo_peermon(&format!("join {host}"))
+    );
+    Err(Failure::new(Exit::Usage, format_args!("only root can join the system daemon to {inviter}"), hint))
 }
 
 /// Joins the network and reloads the daemon.
@@ -64,16 +82,11 @@ pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
         DaemonScope::System
     };
     let daemon_config = LocalDaemonConfig::for_scope(scope)?;
-    // Without `--user`, the caller may have meant the system's daemon and forgotten sudo.
-    let system_config = if scope == DaemonScope::User && !args.user { running_system_daemon_config() } else { None };
-    if system_config.is_some() {
-        console.warn(format_args!(
-            "this configures a private daemon; for the system's, use {}",
-            shell::sudo_peermon("join")
-        ));
+    if scope == DaemonScope::User && !args.user {
+        refuse_system_network(&args.host.address)?;
     }
-    let needs_restart =
-        daemon_config.join(&args.host, args.replace || daemon_config.has_no_seeds_or_peers(), console)?;
+    let replace_key = args.replace || daemon_config.has_no_seeds_or_peers() || daemon_config.has_unused_generated_key();
+    let needs_restart = daemon_config.join(&args.host, replace_key, console)?;
 
     match daemon_config.connect_daemon() {
         Some((_, pid)) if needs_restart => {
@@ -98,12 +111,6 @@ pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
         None => {
             let name = if scope == DaemonScope::User { "private daemon" } else { "daemon" };
             console.info(format_args!("no {name} is running; start it with: {}", daemon_commands::start(scope)));
-            if system_config.is_some_and(|config| config.has_no_seeds_or_peers()) {
-                let join = shell::sudo_peermon(&format!("join {}", shell::quote(&args.host.address.to_string())));
-                console.info(format_args!(
-                    "the system's daemon has not joined; if you meant that one, get a new invitation and run: {join}"
-                ));
-            }
         }
     }
     Ok(Exit::Success)
@@ -122,6 +129,10 @@ impl LocalDaemonConfig {
         let source = DaemonConfigSources { flags: FileSettings::default(), scope, environment: environment.clone() };
         let settings = source.read().map_err(settings_failure)?;
         Ok(Self { scope, environment, settings })
+    }
+
+    pub fn settings(&self) -> &DaemonSettings {
+        &self.settings
     }
 
     /// The key file, which may not exist.
@@ -162,6 +173,27 @@ impl LocalDaemonConfig {
             client.hosts().is_ok_and(|table| table.hosts.len() <= 1) && client.status().is_ok_and(|status| status.keyed)
         };
         has_no_seeds && self.connect_daemon().is_some_and(has_no_peers)
+    }
+
+    /// Whether the key was generated for this host, and neither the daemon nor its history knows a peer.
+    fn has_unused_generated_key(&self) -> bool {
+        let source = DaemonConfigSources {
+            flags: FileSettings::default(),
+            scope: self.scope,
+            environment: self.environment.clone(),
+        };
+        let recorded_count = daemon::recorded_host_count(&source, &self.settings);
+        let table = self.connect_daemon().and_then(|(mut client, _)| client.hosts().ok());
+        let host_count = recorded_count.max(table.map(|table| table.hosts.len()));
+        key::was_generated_here(self.key_path()) && host_count.is_some_and(|count| count <= 1)
+    }
+
+    pub fn is_running_without_key(&self) -> bool {
+        self.status().is_some_and(|status| !status.keyed)
+    }
+
+    fn status(&self) -> Option<DaemonStatus> {
+        self.connect_daemon()?.0.status().ok()
     }
 
     /// Fetches and saves the ticket. Returns whether the daemon needs a restart rather than a reload.
@@ -234,7 +266,7 @@ impl LocalDaemonConfig {
         }
 
         let key_path = self.key_path();
-        atomic_file::replace_secret_file(key_path, &keys, keygen::key_file_group(key_path))
+        atomic_file::replace_secret_file(key_path, &keys, keygen::key_file_reader(key_path))
             .map_err(|error| failure_from_write_error(key_path, &error))?;
         file.set(&"gossip.require_key".parse().expect("the setting exists"), &["true".to_owned()])?;
         Ok(has_network_changed)

@@ -14,6 +14,7 @@ use crate::config::{DaemonConfigSources, DefaultOrExplicitPath, Environment, Fil
 use crate::daemon::{self, ConfigFileError, file_error_hint};
 use crate::os::entropy;
 use crate::os::fs::atomic_file;
+use crate::os::fs::atomic_file::SecretReader;
 use crate::os::fs::key_access::TrustedOwners;
 use crate::os::fs::secret::SecretError;
 use crate::os::process::privileges;
@@ -33,7 +34,7 @@ pub fn run(args: &KeygenArgs, console: &Console) -> Result<Exit, Failure> {
             atomic_file::create_parent_dirs(&args.file)
                 .map_err(|error| failure_from_write_error(&args.file, &error))?;
         }
-        atomic_file::create_secret_file(&args.file, &text, key_file_group(&args.file))
+        atomic_file::create_secret_file(&args.file, &text, key_file_reader(&args.file))
             .map_err(|error| failure_from_write_error(&args.file, &error))?;
     }
     Ok(Exit::Success)
@@ -85,10 +86,16 @@ fn unusable_key_failure(path: &Path, error: &ConfigFileError) -> Failure {
     Failure::new(Exit::Failed, format_args!("{} is not a key file{detail}", path.display()), hint)
 }
 
-/// The group for a key that root creates for the system daemon. Group access lets the daemon reload the key but not
-/// replace it.
-pub(super) fn key_file_group(path: &Path) -> Option<u32> {
-    if privileges::current_uid() == 0 && is_system_key_path(path) { privileges::daemon_gid() } else { None }
+/// How the system daemon gets access to a key that root creates. With group access, it cannot replace the key. An account
+/// that was made for PeerMon 1.1 has no group, and must own the file.
+pub(super) fn key_file_reader(path: &Path) -> Option<SecretReader> {
+    if privileges::current_uid() != 0 || !is_system_key_path(path) {
+        return None;
+    }
+    match privileges::daemon_gid() {
+        Some(gid) => Some(SecretReader::Group(gid)),
+        None => privileges::daemon_account().map(|account| SecretReader::User(account.uid)),
+    }
 }
 
 /// Whether `path` is in the system configuration directory or is the system daemon's configured key file.

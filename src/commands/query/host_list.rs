@@ -105,7 +105,6 @@ impl HostListing {
         };
         if self.shows_reminders {
             let environment = &self.query.settings.environment;
-            reply.warnings.extend(reminder::missing_cluster_key_warning(&mut reply.client, environment));
             reply.warnings.extend(reminder::old_version_hosts_warning(&reply.table.hosts, environment));
         }
         Ok(self.render(reply))

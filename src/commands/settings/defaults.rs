@@ -10,7 +10,6 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("gossip.interval", "20"),
     ("gossip.network", "default"),
     ("gossip.max_datagram", "1200"),
-    ("gossip.require_key", "false"),
     ("gossip.authentic", "true"),
     ("gossip.discovery", "true"),
     ("host.collector", "false"),

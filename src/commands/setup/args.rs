@@ -44,7 +44,7 @@ pub struct NetworkArgs {
     /// Configure a private network
     #[arg(long)]
     pub user: bool,
-    /// Keep an existing installation open if it has no key
+    /// Keep an existing installation open if its daemon is running without a key
     #[arg(long)]
     pub upgrade: bool,
     /// Prepare an image without generating a key

@@ -1,15 +1,15 @@
 //! Configures an installation's network: with a new key, a copied key, a key fetched by invitation, or no key.
 
-use std::fs::{self, Permissions};
+use std::fs::{self, File};
 use std::net::ToSocketAddrs;
-use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use super::args::NetworkArgs;
 use super::{append_missing_lines, create_private_network_files};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cluster::session::format_key_file;
+use crate::commands::daemon::key;
 use crate::commands::join::LocalDaemonConfig;
 use crate::commands::keygen;
 use crate::commands::settings::args::SettingsFileArgs;
@@ -18,9 +18,10 @@ use crate::config::paths::DaemonScope;
 use crate::config::seeds::HostAddress;
 use crate::config::values::Port;
 use crate::config::{AllowedFileTypes, valid_ips};
+use crate::daemon;
 use crate::model::INTERFACES;
 use crate::os::fs::{atomic_file, nfs, text_file};
-use crate::os::{entropy, shell};
+use crate::os::shell;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum KeySource<'a> {
@@ -33,7 +34,7 @@ enum KeySource<'a> {
     Invitation,
 }
 
-/// `is_keyless_allowed` is set for an upgrade, for a system image, and if the settings allow running without a key.
+/// `is_keyless_allowed` means that a missing key is neither generated nor fetched unless an option asks for it.
 fn key_source<'a>(args: &'a NetworkArgs, has_key: bool, is_keyless_allowed: bool) -> KeySource<'a> {
     match &args.key_file {
         _ if args.open => KeySource::Open,
@@ -68,11 +69,27 @@ pub(super) fn configure_network(args: &NetworkArgs, console: &Console) -> Result
     let mut files = NetworkFiles::open(args, &daemon_config)?;
     // `Ok` means that the key exists. `confirm_missing` only adds a retry, in case NFS has cached its absence.
     let has_key = nfs::confirm_missing(files.key_path, fs::symlink_metadata).is_ok();
-    let is_keyless_allowed =
-        args.upgrade || args.image || files.settings.parse_and_validate()?.gossip.require_key == Some(false);
+    let is_undecided = args.upgrade && !has_key && daemon_config.settings().require_key.is_none();
+    let stays_open = is_undecided && daemon_config.is_running_without_key();
+    // A plain upgrade creates a key only where the daemon would, because its network may have one already.
+    let is_keyless_allowed = stays_open
+        || args.image
+        || (args.upgrade && args.joins.is_empty())
+        || daemon_config.settings().require_key == Some(false);
 
     let mut seeds = &args.joins[..];
     match key_source(args, has_key, is_keyless_allowed) {
+        KeySource::Unchanged if stays_open => {
+            files.require_key(false)?;
+            console.info(format_args!(
+                "the daemon is running without a key, so require_key = false was written to {}",
+                files.settings.path.display()
+            ));
+        }
+        KeySource::Unchanged if is_undecided && daemon::should_create_key(daemon_config.settings()) => {
+            files.mark_restart_needed()?;
+            key::create(daemon_config.settings(), console)?;
+        }
         KeySource::Unchanged => {}
         KeySource::Open if has_key => {
             let message = format!("--open: this host already has a key, {}", files.key_path.display());
@@ -80,7 +97,7 @@ pub(super) fn configure_network(args: &NetworkArgs, console: &Console) -> Result
             return Err(Failure::new(Exit::Usage, message, hint));
         }
         KeySource::Open => files.allow_keyless_local_networks()?,
-        KeySource::NewKey => files.write_key(&format_key_file(&entropy::random_bytes()))?,
+        KeySource::NewKey => files.write_key(&key::generate())?,
         KeySource::CopiedKey(file) => {
             files.write_key(&text_file::read(file).map_err(|error| read_failure(file, &error))?)?;
         }
@@ -98,7 +115,8 @@ pub(super) fn configure_network(args: &NetworkArgs, console: &Console) -> Result
     append_missing_lines(daemon_config.seeds_path(), seeds, || files.mark_restart_needed())?;
     files.grant_key_access()?;
 
-    if fs::symlink_metadata(files.key_path).is_err() && !args.image {
+    let is_open = files.settings.parse_and_validate()?.gossip.require_key == Some(false);
+    if is_open && fs::symlink_metadata(files.key_path).is_err() && !args.image {
         console.info(format_args!("this network is open: {}", daemon_config.describe_keyless_access()));
     }
     Ok(Exit::Success)
@@ -168,12 +186,12 @@ impl<'a> NetworkFiles<'a> {
             return Ok(());
         }
         self.mark_restart_needed()?;
-        let group = if self.args.image { None } else { keygen::key_file_group(self.key_path) };
-        atomic_file::replace_secret_file(self.key_path, text, group)
+        let reader = if self.args.image { None } else { keygen::key_file_reader(self.key_path) };
+        atomic_file::replace_secret_file(self.key_path, text, reader)
             .map_err(|error| failure_from_write_error(self.key_path, &error))
     }
 
-    /// Gives group `peermon` read access to a key that root created before the group existed.
+    /// Gives the daemon access to a key that root created before its account existed.
     fn grant_key_access(&self) -> Result<(), Failure> {
         let is_root_only_file =
             |metadata: &fs::Metadata| metadata.is_file() && metadata.uid() == 0 && metadata.mode() & 0o7777 == 0o600;
@@ -184,9 +202,9 @@ impl<'a> NetworkFiles<'a> {
             return Ok(());
         }
 
-        let Some(group) = keygen::key_file_group(self.key_path) else { return Ok(()) };
-        chown(self.key_path, None, Some(group))
-            .and_then(|()| fs::set_permissions(self.key_path, Permissions::from_mode(0o640)))
+        let Some(reader) = keygen::key_file_reader(self.key_path) else { return Ok(()) };
+        File::open(self.key_path)
+            .and_then(|file| reader.grant_access(&file))
             .map_err(|error| failure_from_write_error(self.key_path, &error))
     }
 }

@@ -17,6 +17,7 @@ use crossbeam::channel::{self, Receiver, RecvTimeoutError};
 use tracing::warn;
 
 use super::history_feed::{HistorySample, ReceivedBackfill};
+use crate::config::sense::HistoryHours;
 use crate::facts;
 use crate::history::{Contact, FileRole, FileWrite, History, HistoryFile, LivePeer, OomKillCount, Recorder};
 use crate::model::{BackfillMessage, HostState, NodeId, Timestamp};
@@ -199,6 +200,15 @@ fn wall_time_at(time: Timestamp) -> Duration {
 pub(crate) fn write_history_file(path: &Path, history: &History) -> io::Result<()> {
     atomic_file::create_parent_dirs(path)?;
     atomic_file::write_unsynced(path, HistoryFile::of(history, clock::wall_seconds()).into_bytes())
+}
+
+/// How many hosts the file at `path` has a log of, if it can be read.
+pub(crate) fn recorded_host_count(path: &Path) -> Option<usize> {
+    let file = load(path).ok()??;
+    let now = clock::now();
+    let mut recorder = Recorder::new(History::new(now, HistoryHours::MAX, false), now, clock::wall_seconds());
+    recorder.open(vec![(FileRole::Current, file)]).ok()?;
+    (!recorder.has_set_file_aside()).then(|| recorder.history.logged_host_count())
 }
 
 pub(super) fn path_of(current: &Path, role: FileRole) -> PathBuf {

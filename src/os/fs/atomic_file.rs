@@ -9,11 +9,33 @@ use std::path::{Path, PathBuf};
 use crate::os::entropy;
 use crate::os::process::privileges::current_uid;
 
-/// Creates the file at `path` with `text` and mode 0600, or 0640 if `group` is given. Fails with
+/// Who may read a secret file that root writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SecretReader {
+    /// This user, who becomes its owner.
+    User(u32),
+    /// This group, through mode 0640.
+    Group(u32),
+}
+
+impl SecretReader {
+    /// Gives access to `file`, which has mode 0600.
+    pub fn grant_access(self, file: &File) -> io::Result<()> {
+        match self {
+            Self::User(uid) => fchown(file, Some(uid), None),
+            Self::Group(gid) => {
+                fchown(file, None, Some(gid))?;
+                file.set_permissions(Permissions::from_mode(0o640))
+            }
+        }
+    }
+}
+
+/// Creates the file at `path` with `text` and mode 0600, and gives `reader` access. Fails with
 /// [`io::ErrorKind::AlreadyExists`] if anything exists there. No failure, even a full disk, leaves a new file behind.
-pub fn create_secret_file(path: &Path, text: &str, group: Option<u32>) -> io::Result<()> {
+pub fn create_secret_file(path: &Path, text: &str, reader: Option<SecretReader>) -> io::Result<()> {
     // Write a temporary file and hard-link it, which fails if the name exists.
-    let temp_file = TempFile::create_with_secret(path, text, group)?;
+    let temp_file = TempFile::create_with_secret(path, text, reader)?;
     fs::hard_link(&temp_file.path, path)?;
     drop(temp_file);
     sync_parent_dir(path);
@@ -27,8 +49,8 @@ pub fn create_parent_dirs(path: &Path) -> io::Result<()> {
 }
 
 /// Like [`create_secret_file`], but replaces any existing file without keeping its permissions, which may be too wide.
-pub fn replace_secret_file(path: &Path, text: &str, group: Option<u32>) -> io::Result<()> {
-    let temp_file = TempFile::create_with_secret(path, text, group)?;
+pub fn replace_secret_file(path: &Path, text: &str, reader: Option<SecretReader>) -> io::Result<()> {
+    let temp_file = TempFile::create_with_secret(path, text, reader)?;
     fs::rename(&temp_file.path, path)?;
     sync_parent_dir(path);
     Ok(())
@@ -174,11 +196,10 @@ impl TempFile {
     }
 
     /// Creates it with `text`, accessible only to its owner and the given group.
-    fn create_with_secret(path: &Path, text: &str, group: Option<u32>) -> io::Result<Self> {
+    fn create_with_secret(path: &Path, text: &str, reader: Option<SecretReader>) -> io::Result<Self> {
         let temp_file = Self::create_next_to(path)?;
-        if let Some(group) = group {
-            fchown(&temp_file.file, None, Some(group))?;
-            temp_file.file.set_permissions(Permissions::from_mode(0o640))?;
+        if let Some(reader) = reader {
+            reader.grant_access(&temp_file.file)?;
         }
         temp_file.write(text.as_bytes())?;
         Ok(temp_file)

@@ -45,6 +45,11 @@ impl Host {
         self
     }
 
+    fn without_key(self) -> Self {
+        self.sandbox.run("settings set --user gossip.require_key false").expect_success();
+        self
+    }
+
     fn with_daemon(mut self) -> Self {
         let log = fs::File::create(self.sandbox.home.path().join("log")).unwrap();
         self.daemon = Some(Process(self.sandbox.peermon("daemon --user").stderr(log).spawn().unwrap()));
@@ -418,7 +423,8 @@ fn idle_and_garbage_connections_do_not_block_joins() {
 
 #[test]
 fn invite_fails_on_expiry_missing_key_or_busy_port() {
-    let (inviter, keyless_host) = (Host::new(6, 1).with_key().with_daemon(), Host::new(6, 2).with_daemon());
+    let (inviter, keyless_host) =
+        (Host::new(6, 1).with_key().with_daemon(), Host::new(6, 2).without_key().with_daemon());
     let invite_outcome = inviter.invite("--expire 1s").wait_for_exit();
     assert_eq!((invite_outcome.stdout.as_str(), invite_outcome.code), ("", Some(5)), "{invite_outcome:?}");
     assert!(invite_outcome.stderr.contains("the code expired; 0 of 1 hosts joined"), "{invite_outcome:?}");

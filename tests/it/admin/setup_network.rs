@@ -68,8 +68,16 @@ fn open_network_warns_and_accepts_only_local_subnets() {
 }
 
 #[test]
-fn upgrade_creates_key_only_on_request() {
+fn upgrade_replaces_deleted_key() {
     let sandbox = Sandbox::new();
+    let outcome = setup_network(&sandbox, "--upgrade");
+    assert!(outcome.stderr.contains("created the cluster key"), "{outcome:?}");
+    assert!(read_config_file(&sandbox, "gossip.key").is_some());
+}
+
+#[test]
+fn open_upgrade_creates_key_only_on_request() {
+    let sandbox = Sandbox::new().with_settings("[gossip]\nrequire_key = false\n");
     let outcome = setup_network(&sandbox, "--upgrade");
     assert_eq!((read_config_file(&sandbox, "gossip.key"), read_config_file(&sandbox, "valid_ips.txt")), (None, None));
     assert!(outcome.stderr.contains("this network is open: anyone who can reach UDP port 1288 can"), "{outcome:?}");

@@ -234,7 +234,8 @@ mount --bind "$0" /etc/passwd || exit 77
 executable=$1 port=$2 client_port=$3 user=$4
 as_peermon="setpriv --reuid=$user --regid=$user --clear-groups"
 cd own
-$as_peermon "$executable" daemon -p "$port" -l "$client_port" --advertise 127.0.0.1 -f "$PWD/machines.txt" 2>/dev/null &
+$as_peermon "$executable" keygen "$PWD/key"
+$as_peermon "$executable" daemon -p "$port" -l "$client_port" --advertise 127.0.0.1 -f "$PWD/machines.txt" --key-file "$PWD/key" 2>/dev/null &
 daemon=$!
 for try in $(seq 100); do
     "$executable" query --status -p "$client_port" >/dev/null 2>&1 && break

@@ -1,12 +1,9 @@
 //! Reminders that are shown on a terminal but never to scripts.
 
-use std::fs;
-use std::time::{Duration, SystemTime};
-
-use peermon::model::{DaemonStatus, HostView};
+use peermon::model::HostView;
 
 use crate::command::{Outcome, Sandbox, binary};
-use crate::fake_daemon::{Behavior, FakeDaemon, status, table};
+use crate::fake_daemon::FakeDaemon;
 use crate::rows::{host, with_all_facts};
 use crate::skip;
 
@@ -17,33 +14,6 @@ fn run_on_terminal(sandbox: &Sandbox, daemon: &FakeDaemon, arguments: &str) -> S
     let outcome: Outcome = command.arg(command_line).arg("/dev/null").output().unwrap().into();
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
     outcome.stdout
-}
-
-#[test]
-fn keyless_network_warning_is_shown_once_per_day() {
-    if skip::unless_script_installed() {
-        return;
-    }
-    let daemon_with = |status: DaemonStatus| {
-        FakeDaemon::with_behavior(Behavior::OldDaemon(Box::new((table(vec![host("a")]), status))))
-    };
-    let (sandbox, open_daemon, keyed_daemon) =
-        (Sandbox::new(), daemon_with(status()), daemon_with(DaemonStatus { keyed: true, ..status() }));
-    let is_warned =
-        |daemon: &FakeDaemon| run_on_terminal(&sandbox, daemon, "query").contains("warning: this network is open: ");
-    // There is no warning in a pipe or on a keyed network.
-    let piped: Outcome = sandbox.peermon("query --socket").arg(open_daemon.socket()).output().unwrap().into();
-    assert_eq!(piped.expect_success().stderr, "");
-    assert_eq!([&keyed_daemon, &open_daemon, &open_daemon, &open_daemon].map(is_warned), [false, true, false, false]);
-    let stamp_file = sandbox.home.path().join(".local/state/peermon/told-open");
-    let yesterday = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap() - Duration::from_secs(86_401);
-    fs::write(&stamp_file, yesterday.as_secs().to_string()).unwrap();
-    assert_eq!([&open_daemon, &open_daemon].map(is_warned), [true, false]);
-    // If the time of the warning cannot be saved, it is omitted rather than repeated on every run.
-    fs::remove_file(&stamp_file).unwrap();
-    fs::remove_dir(stamp_file.parent().unwrap()).unwrap();
-    fs::write(stamp_file.parent().unwrap(), "").unwrap();
-    assert!(!is_warned(&open_daemon));
 }
 
 #[test]

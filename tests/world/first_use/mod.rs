@@ -50,6 +50,34 @@ fn key_settings_are_respected() {
 }
 
 #[test]
+fn private_daemons_share_new_key() {
+    check_scenario("private_daemons_share_new_key");
+}
+
+#[test]
+fn first_system_daemon_creates_key() {
+    check_scenario("system_daemon_creates_key 10.9.8.8:1288 -p 1288 -c");
+    check_scenario("system_daemon_creates_key ''");
+    check_scenario("system_daemon_creates_key $'10.9.8.8\\n10.9.8.7'");
+}
+
+#[test]
+fn worker_without_key_is_refused() {
+    check_scenario("worker_without_key_is_refused");
+}
+
+#[test]
+fn join_replaces_generated_key() {
+    check_scenario("join_replaces_generated_key");
+    check_scenario("join_replaces_generated_key stop_system_daemon");
+}
+
+#[test]
+fn join_keeps_key_that_had_peer() {
+    check_scenario("join_keeps_key_that_had_peer");
+}
+
+#[test]
 fn system_installation_prevents_private_default() {
     check_scenario("system_installation");
 }

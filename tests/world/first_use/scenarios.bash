@@ -68,7 +68,7 @@ lone_collector() {
     as_user peermon daemon -p 1288 -c &>"$LAB_DIR/daemon.log" &
     eventually exits 0 peermon query --status --json
     stdout_has '"keyed":true'
-    grep -q "private daemon.*$config/gossip.key" "$LAB_DIR/daemon.log"
+    grep -q "created the cluster key $config/gossip.key" "$LAB_DIR/daemon.log"
     [ "$(stat -c %U:%a "$config/gossip.key")" = "$user:600" ]
     [ ! -e /etc/peermon ]
 
@@ -92,6 +92,7 @@ lone_collector() {
 
 second_daemon() {
     exits 0 peermon daemon --user --detach
+    rm "$config/gossip.key"
     exits 2 peermon daemon -p 1288 -c
     stderr_has "your private daemon is already running (process $(<.local/state/peermon/box/1981.pid),"
     [ ! -e "$config/gossip.key" ]
@@ -115,14 +116,124 @@ second_daemon() {
 key_settings() {
     exits 0 peermon daemon --check
     exits 2 peermon daemon --key-file missing.key
-    exits 1 env HOME=/proc/none peermon daemon
-    stderr_has "cannot create the private daemon's key"
+    exits 2 env HOME=/proc/none peermon daemon
+    stderr_has 'cannot create the cluster key'
 
     exits 0 peermon settings set gossip.require_key true
     exits 2 peermon daemon
     exits 0 peermon settings set gossip.require_key false
     exits 0 peermon daemon --detach
     [ -z "$(find . -name '*.key')" ]
+}
+
+is_keyed() { exits 0 peermon status --json "${@:2}" && stdout_has "\"keyed\":$1"; }
+stop_system_daemon() {
+    local pid
+    pid=$(</run/peermon/1981.pid)
+    kill "$pid"
+    eventually ended "$pid"
+}
+
+# prepare_legacy_server SEED...: as PeerMon 1.1's manual does, which creates no group.
+prepare_legacy_server() {
+    user=root
+    echo peermon:x:4244:65534::/nonexistent:/bin/false >>/etc/passwd
+    mkdir /etc/peermon
+    printf '%s\n' "$@" >/etc/peermon/machines.txt
+}
+
+private_daemons_share_new_key() {
+    local n
+    echo 127.0.0.1:1310 >seeds
+    exits 0 peermon daemon -u --check
+    [ ! -e "$config" ]
+    for n in 1 2 3; do
+        as_user peermon -u -p 13${n}0 -l 198$n -f seeds --advertise 127.0.0.1 --name host$n &>"$LAB_DIR/daemon$n.log" &
+    done
+    eventually exits 0 peermon query --min 3
+    is_keyed true
+
+    rm "$config/gossip.key"
+    kill -HUP "$(sed 's/.*"pid":\([0-9]*\).*/\1/' "$LAB_DIR/stdout.log")"
+    eventually grep -q 'reload failed' "$LAB_DIR/daemon1.log"
+    is_keyed true
+    [ ! -e "$config/gossip.key" ]
+}
+
+# system_daemon_creates_key SEEDS OPTION...
+system_daemon_creates_key() {
+    prepare_legacy_server "$1"
+    exits 0 peermon daemon "${@:2}" --check
+    [ ! -e /etc/peermon/gossip.key ]
+    exits 0 peermon daemon "${@:2}" --detach
+    stderr_has 'peermon join'
+    stderr_has 'peermon keygen'
+    local open
+    open=$(sed -n 's/.*stop the daemon and run: //p' "$LAB_DIR/stderr.log")
+    is_keyed true
+
+    stop_system_daemon
+    exits 0 sh -c "$open"
+    exits 0 peermon daemon "${@:2}" --detach
+    is_keyed false
+}
+
+worker_without_key_is_refused() {
+    prepare_legacy_server 10.9.8.8:1288
+    exits 2 peermon daemon --check
+    exits 2 peermon daemon --detach
+    stderr_has '^hint: .*peermon join.*peermon keygen.*require_key false'
+    [ ! -e /etc/peermon/gossip.key ]
+
+    # The service's account cannot write the key.
+    install -d -o peermon /run/peermon
+    user=peermon exits 2 peermon daemon -c --check
+    user=peermon exits 2 peermon daemon -c --detach
+    stderr_has 'cannot create the cluster key'
+
+    exits 0 peermon keygen /etc/peermon/gossip.key
+    exits 0 peermon daemon --detach
+    is_keyed true
+}
+
+# Starts an invitation on the host `peer`, and sets `code`.
+invite_from_peer() {
+    run_on peer env user=bob bash -c 'as_user peermon invite' &>"$LAB_DIR/invite.log" &
+    code=$(eventually grep -Eom1 '[0-9]{3}-[0-9]{3}-[0-9]{3}' "$LAB_DIR/invite.log")
+}
+
+# join_replaces_generated_key [COMMAND]: runs the command between the daemon's start and the join.
+join_replaces_generated_key() {
+    local code
+    create_peer
+    user=bob start_peer
+    prepare_legacy_server 10.9.8.8:1288
+    exits 0 peermon daemon -p 1288 -c --detach
+    eventually exits 0 peermon history
+    "${@:-true}"
+    invite_from_peer
+
+    # Without sudo, the key would end up in the home directory.
+    if [ $# = 0 ]; then
+        user=ada exits 2 peermon join 10.9.8.8 <<<"$code"
+        stderr_has '^hint: .*--user.*sudo '
+        [ ! -e /home/ada/.config/peermon/gossip.key ]
+    fi
+
+    exits 0 peermon join 10.9.8.8 <<<"$code"
+    [ $# = 0 ] || exits 0 peermon daemon -p 1288 -c --detach
+    eventually exits 0 peermon query --min 1
+    exits 1 peermon join 10.9.8.8 </dev/null
+}
+
+join_keeps_key_that_had_peer() {
+    echo 127.0.0.1:1288 >seeds
+    exits 0 peermon daemon --advertise 127.0.0.1 -f seeds --detach
+    exits 0 peermon daemon --advertise 127.0.0.1 -f seeds -p 1300 -l 1982 --name other --detach
+    eventually exits 0 peermon history other
+    exits 0 peermon daemon --stop
+    exits 1 peermon join --user 127.0.0.1 </dev/null
+    stderr_has --replace
 }
 
 system_installation() {

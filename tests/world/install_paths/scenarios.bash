@@ -192,16 +192,16 @@ hints_manage_lone_daemon() {
         exits 1 'peermon doctor'
         lacks '/etc/peermon\|^warn'
         same "$(grep -c ^FAIL "$screen")" 1
-        shows ': peermon daemon --detach$'
+        shows ': peermon daemon --user --detach$'
     done
 
     user=ada
     exits 0 'peermon daemon --user --detach'
-    shows 'network is open'
+    shows 'created the cluster key'
     exits 0 'peermon daemon --stop'
     exits 3 'peermon query'
     follow 'start it with: '
-    lacks 'network is open'
+    lacks 'created the cluster key'
     exits 0 'peermon doctor'
     lacks '^warn'
 

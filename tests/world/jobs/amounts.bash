@@ -34,8 +34,7 @@ use_system_daemons() {
         printf '%s\n' 'BatchMode yes' "UserKnownHostsFile $LAB_DIR/known_hosts" >/home/$user/.ssh/config
     done
     spawn_daemon() {
-        mkdir -p "$LAB_DIR/etc"
-        cp ~/.config/peermon/*.txt "$LAB_DIR/etc"
+        copy_system_config ~
         [ ! -e ~/.ssh/known_hosts ] || cp ~/.ssh/known_hosts "$LAB_DIR"
         PEERMON_CONFIG_DIR=$LAB_DIR/etc "$2" daemon --proc-root "$LAB_DIR/$1" --log warn "${@:3}" &>>"$LAB_DIR/daemon$1.log" &
         echo $! >"$LAB_DIR/$1/pid"

@@ -9,8 +9,7 @@ start_group() {
     spawn_daemon() {
         local prefix
         set_prefix "$1"
-        mkdir -p "$LAB_DIR/etc"
-        cp ~/.config/peermon/*.txt "$LAB_DIR/etc"
+        copy_system_config ~
         PEERMON_CONFIG_DIR=$LAB_DIR/etc "${prefix[@]}" "$2" daemon --proc-root "$LAB_DIR/$1" --log warn "${@:3}" \
             &>>"$LAB_DIR/daemon$1.log" &
         echo $! >"$LAB_DIR/$1/pid"

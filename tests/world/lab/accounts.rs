@@ -43,6 +43,7 @@ pub fn make_system_daemon(host: &mut Host) {
         ("group", &format!("root:x:0:\nadm:x:4:root,peermon\npeermon:x:{PEERMON_UID}:\n")),
         ("nsswitch.conf", "passwd: files\n"),
         ("peermon/machines.txt", "# nobody yet\n"),
+        ("peermon/peermon.toml", "[gossip]\nrequire_key = false\n"),
     ]);
     let run_dir = host.dir.join("system-run");
     fs::create_dir_all(&run_dir).unwrap();

@@ -282,7 +282,7 @@ fn only_root_or_peermon_may_start_system_daemon() {
         let as_user = |user: u32| [mount_wrapper.clone(), run_as_user_prefix(user).to_vec()].concat();
         lab[0].wrapper = as_user(PEERMON_UID + 1);
         let expected_stderr = "peermon daemon: only root or user peermon may start the system daemon\n\
-                    hint: use sudo; or, for a private network: peermon keygen KEY && peermon daemon --user --detach\n";
+                    hint: use sudo; or, for a private network: peermon daemon --user --detach\n";
         check_refused_start(&lab[0], expected_stderr);
 
         lab[0].wrapper = as_user(PEERMON_UID);
@@ -304,7 +304,7 @@ fn missing_peermon_user_is_reported_with_hint() {
         fs::write(etc.join("group"), "root:x:0:\nadm:x:4:root,peermon\n").unwrap();
         let expected_stderr = "peermon daemon: the system daemon runs as user peermon, which does not exist\n\
                     hint: adduser --system --group peermon; or, for a private network: \
-                    peermon keygen KEY && peermon daemon --user --detach\n";
+                    peermon daemon --user --detach\n";
         check_refused_start(&lab[0], expected_stderr);
     });
 }

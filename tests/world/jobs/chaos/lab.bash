@@ -97,7 +97,7 @@ start_chaos_lab() {
     install -m 666 /dev/null "$LAB_DIR/trace"
     mkfifo -m 666 "$LAB_DIR/silence"
     write_seeds "$LAB_DIR" "$NET.0/24" "$NET.1:2002" "$NET.2:2004"
-    cp "$LAB_DIR"/.config/peermon/* "$LAB_DIR/etc"
+    copy_system_config "$LAB_DIR"
     # shellcheck disable=SC2317 # start_daemon calls it
     spawn_daemon() {
         start_service "$1" /mnt/services/peermon daemon --proc-root "$LAB_DIR/$1" --log info "${@:3}"

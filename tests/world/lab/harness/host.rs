@@ -51,6 +51,16 @@ pub fn binary() -> PathBuf {
     env::var_os("PEERMON_BINARY").map_or_else(|| env!("CARGO_BIN_EXE_peermon").into(), PathBuf::from)
 }
 
+/// Adds `require_key = false` at the end of `[gossip]`, so that the lines before it keep their numbers.
+fn allow_open_network(settings: &str) -> String {
+    if settings.contains("require_key") {
+        return settings.to_owned();
+    }
+    let Some(start) = settings.find("[gossip]") else { return format!("{settings}\n[gossip]\nrequire_key = false\n") };
+    let end = settings[start..].find("\n[").map_or(settings.len(), |length| start + length);
+    format!("{}\nrequire_key = false\n{}", &settings[..end], &settings[end..])
+}
+
 impl Host {
     /// Creates a host in `network` with its files in `dir`. No daemon is started.
     pub fn new(name: String, address: IpAddr, network: Namespace, dir: PathBuf, metrics: Metrics) -> Self {
@@ -71,6 +81,7 @@ impl Host {
             start_count: 0,
         };
         host.set_metrics(metrics);
+        host.write_config("peermon.toml", "");
         let (name, proc_root) = (host.name.clone(), host.proc_root().display().to_string());
         host.add_args(&["-u", "-n", "1", "--name", &name, "--proc-root", &proc_root]);
         host
@@ -121,8 +132,9 @@ impl Host {
         self.dir.join("config/peermon").join(file)
     }
 
-    /// Writes a config file.
+    /// Writes a config file. The settings allow an open network, unless they mention `require_key`.
     pub fn write_config(&self, file: &str, text: &str) {
+        let text = if file == "peermon.toml" { allow_open_network(text) } else { text.to_owned() };
         fs::write(self.config_path(file), text).expect("the test directory is writable");
     }
 
