@@ -8,7 +8,6 @@
 //! local to a host. Hosts exchange only [`Age`]s, so their clocks need not agree.
 
 mod address;
-mod aliases;
 #[doc(hidden)]
 pub mod cbor;
 mod checkup;
@@ -39,7 +38,6 @@ mod time;
 mod view;
 
 pub use address::{Family, is_advertisable};
-pub use aliases::*;
 pub use checkup::{
     Checkup, ConfiguredProperties, ConnectivityTest, FileInUse, IntervalInUse, PeerFinding, Reachability, SeedFinding,
     SeedState,
