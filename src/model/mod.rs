@@ -1,11 +1,11 @@
 //! Data types shared by the client and the daemon.
 //!
-//! Client programs mainly use [`HostView`], [`DaemonStatus`], [`Checkup`] and [`HistoryReply`]. Most other types belong to
-//! the gossip protocol. This module does no I/O.
+//! Client programs mainly use [`HostView`], [`DaemonStatus`], [`Checkup`] and [`HistoryReply`]. The types of
+//! the gossip protocol are hidden, and may change at any time. This module does no I/O.
 //!
-//! Values are validated on construction: a [`HostName`], for example, is safe to pass to `ssh`. A [`Report`] or
-//! [`HostMetadata`] keeps its metrics as opaque bytes, so relays preserve fields that they do not know. [`Timestamp`]s are
-//! local to a host. Hosts exchange only [`Age`]s, so their clocks need not agree.
+//! Values are validated on construction: a [`HostName`], for example, is safe to pass to `ssh`. A `Report` or
+//! `HostMetadata` keeps its metrics as opaque bytes, so relays preserve fields that they do not know. `Timestamp`s are
+//! local to a host. Hosts exchange only `Age`s, so their clocks need not agree.
 
 mod address;
 #[doc(hidden)]
@@ -37,29 +37,42 @@ pub(crate) mod serde_adapters;
 mod time;
 mod view;
 
+#[doc(hidden)]
 pub use address::{Family, is_advertisable};
 pub use checkup::{
     Checkup, ConfiguredProperties, ConnectivityTest, FileInUse, IntervalInUse, PeerFinding, Reachability, SeedFinding,
     SeedState,
 };
+#[doc(hidden)]
 pub use claim::{Claim, ClaimAnswer};
+#[doc(hidden)]
+pub use history::BackfillMessage;
 pub use history::{
-    BackfillMessage, BackfilledPeriod, HistoryPeriod, HistoryQuery, HistoryReply, HistorySpan, HostHistory, LabEvent,
-    MetricSeries,
+    BackfilledPeriod, HistoryPeriod, HistoryQuery, HistoryReply, HistorySpan, HostHistory, LabEvent, MetricSeries,
 };
 pub use history_summary::{HistorySummary, HostCapacity, HostUsage, UnobservedPeriod, UsageSummary};
 pub(crate) use id_map::IdMap;
+#[doc(hidden)]
 pub use message::{Destination, Inquiry, KnownVersion, Member, Message, Sender, Urgency, Verdict};
-pub use metadata::{Endpoint, HostMetadata, LABELS_MAX, Label, LabelError, NETWORK_ADDRESSES_MAX, OriginProof};
+#[doc(hidden)]
+pub use metadata::{Endpoint, HostMetadata, OriginProof};
+pub use metadata::{LABELS_MAX, Label, LabelError, NETWORK_ADDRESSES_MAX};
+#[doc(hidden)]
 pub use networks::{INTERFACES, NetworkList, NetworkListError};
-pub use node::{HOST_NAME_MAX, HostName, HostNameError, NodeId, PublicKey, SessionId, Version};
+pub use node::{HOST_NAME_MAX, HostName, HostNameError, NodeId};
+#[doc(hidden)]
+pub use node::{PublicKey, SessionId, Version};
+#[doc(hidden)]
 pub use placement::{PLACEMENT_CANDIDATES_MAX, PlacementCandidate};
+pub use record::OptionalFacts;
+#[doc(hidden)]
 pub use record::{
-    Body, ChainLink, Departure, HashLink, LocalSample, OptionalFacts, Record, RecordKind, Report, Signature, Suspicion,
-    UnknownRecord,
+    Body, ChainLink, Departure, HashLink, LocalSample, Record, RecordKind, Report, Signature, Suspicion, UnknownRecord,
 };
 pub(crate) use rng::SeededRng;
+#[doc(hidden)]
 pub use row::Row;
+#[doc(hidden)]
 pub use time::{Age, Aged, Timestamp};
 pub use view::{BlockedOperation, DaemonStatus, HostState, HostView, RejectCount, StateCounts};
 
