@@ -1,8 +1,7 @@
 //! Classifies a daemon's refusals by the start of their text.
 //!
 //! A refusal has no error code, and [`ClientError`] is a released type that cannot get another variant. These prefixes
-//! are therefore part of the protocol. Where two have the same meaning, the second is the wording of the earliest
-//! releases.
+//! are therefore part of the protocol.
 
 use super::{ClientError, DRAIN_NOT_SAVED_MESSAGE};
 
@@ -10,13 +9,11 @@ use super::{ClientError, DRAIN_NOT_SAVED_MESSAGE};
 pub(super) const QUEUE_FULL_PREFIX: &str = "too many waiting jobs";
 
 /// How the refusal of another user's private daemon begins. The owner's user id follows.
-const PRIVATE_DAEMON_PREFIXES: [&str; 2] = ["the private daemon of user ", "it is a private daemon of user "];
+const PRIVATE_DAEMON_PREFIX: &str = "the private daemon of user ";
 
-const REFUSALS_BY_PREFIX: [(&str, Refusal); 7] = [
+const REFUSALS_BY_PREFIX: [(&str, Refusal); 5] = [
     ("unknown frame type ", Refusal::UnsupportedRequest),
-    ("a kind of frame (", Refusal::UnsupportedRequest),
     ("history is disabled", Refusal::HistoryDisabled),
-    ("it remembers nothing", Refusal::HistoryDisabled),
     ("only root, ", Refusal::NeedsPrivilege),
     (DRAIN_NOT_SAVED_MESSAGE, Refusal::DrainNotSaved),
     (QUEUE_FULL_PREFIX, Refusal::QueueFull),
@@ -51,8 +48,8 @@ impl Refusal {
 }
 
 fn parse_owner_uid(reason: &str) -> Option<u32> {
-    let rest = PRIVATE_DAEMON_PREFIXES.into_iter().find_map(|prefix| reason.strip_prefix(prefix))?;
-    let (uid, _) = rest.split_once([' ', ','])?;
+    let rest = reason.strip_prefix(PRIVATE_DAEMON_PREFIX)?;
+    let (uid, _) = rest.split_once(' ')?;
     uid.parse().ok()
 }
 

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::limits::{CLIENT_PROTOCOL_VERSION, PLACEMENTS_MAX, REFUSAL_REASON_LEN_MAX, REPLY_LEN_MAX, REQUEST_LEN_MAX};
 pub use super::table::{EncodedRow, TimeAdjustedRow};
-use super::{claim, first_release, hold, job_list, queue, table};
+use super::{claim, hold, job_list, queue, table};
 use crate::model::cbor::check_unique;
 use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::gpu_id::GpuId;
@@ -71,7 +71,7 @@ pub enum Request {
     Subscribe(SubscriptionTopic),
     /// Replaces the list of processes that compute on this host's GPUs. Only the sensor may send it.
     SubmitGpuProcesses(Vec<GpuProcess>),
-    /// The processes on this host's GPUs, without the uids of other users. Older daemons omit other users' processes.
+    /// The processes on this host's GPUs, without the uids of other users.
     GpuProcesses,
     /// The names under which this host's GPUs are marked for other networks.
     GpuIds,
@@ -318,7 +318,7 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
         Request::HistorySummary(period) => frame(2, request::HISTORY_SUMMARY_CODE, |out| write_period(out, *period)),
         Request::HistoryGaps(period) => frame(2, request::HISTORY_GAPS_CODE, |out| write_period(out, *period)),
         Request::Drain(Some(order)) => {
-            // The second field must be ASCII. Any other reason is repeated in a fourth, which older daemons skip.
+            // The second field must be ASCII. Any other reason is repeated in a fourth, and the two must agree.
             let reason: String = order.reason.chars().take(REASON_CHARS_MAX).collect();
             frame(if reason.is_ascii() { 3 } else { 4 }, request::DRAIN_CODE, |out| {
                 out.printable_ascii_text(&order.by, AUTHOR_LEN_MAX);
@@ -451,18 +451,6 @@ pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
         reply::REFUSED_CODE => {
             fields.read(1, |reader| Ok(Reply::Refused(reader.printable_ascii_text(REFUSAL_REASON_LEN_MAX)?.to_owned())))
         }
-        reply::HOSTS_CODE if fields.count == table::FIRST_RELEASE_FIELD_COUNT => {
-            fields.read(table::FIRST_RELEASE_FIELD_COUNT, table::read_first_release_table).map(Reply::Hosts)
-        }
-        // The first release sends these two as positional fields, which start with a string and a boolean. Later
-        // releases send a map, which the arms below decode.
-        reply::STATUS_CODE if fields.reader.clone().text().is_ok() => {
-            fields.read(first_release::STATUS_FIELD_COUNT, first_release::read_status).map(Box::new).map(Reply::Status)
-        }
-        reply::DIAGNOSTICS_CODE if fields.reader.is_bool() => fields
-            .read(first_release::DIAGNOSTICS_FIELD_COUNT, first_release::read_diagnostics)
-            .map(Box::new)
-            .map(Reply::Checkup),
         reply::HOSTS_CODE => fields.read(table::TABLE_FIELD_COUNT, |reader| Ok(Reply::Hosts(table::read(reader)?))),
         reply::STATUS_CODE => fields.read(1, |reader| Ok(Reply::Status(reader.serde_value()?))),
         reply::CHOSEN_HOST_CODE => fields.read(1, |reader| Ok(Reply::PlacedOn(reader.id()?))),

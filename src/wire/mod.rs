@@ -9,7 +9,6 @@
 mod claim;
 pub mod client;
 pub mod datagram;
-mod first_release;
 mod hold;
 pub mod job_list;
 pub mod legacy;

@@ -15,10 +15,6 @@ pub(super) const TABLE_FIELD_COUNT: usize = 6;
 const ROW_FIELD_COUNT: usize = 17;
 const BLOCKED_OPERATION_FIELD_COUNT: usize = 2;
 
-/// The first release sends a prefix of the reply's fields and of each row's.
-pub(super) const FIRST_RELEASE_FIELD_COUNT: usize = 5;
-const FIRST_RELEASE_ROW_FIELD_COUNT: usize = 15;
-
 pub(super) fn write<H>(out: &mut Writer, table: &HostTable<H>, write_row: impl Fn(&mut Writer, &H)) {
     out.id(table.own);
     out.uint(table.interval_hundredths);
@@ -30,28 +26,18 @@ pub(super) fn write<H>(out: &mut Writer, table: &HostTable<H>, write_row: impl F
 }
 
 pub(super) fn read(reader: &mut Reader<'_>) -> Result<HostTable, CborError> {
-    let table = read_hosts(reader, |reader| reader.read_extensible_array(ROW_FIELD_COUNT, read_row))?;
-    Ok(HostTable { hanging: read_blocked_operations(reader)?, ..table })
-}
-
-pub(super) fn read_first_release_table(reader: &mut Reader<'_>) -> Result<HostTable, CborError> {
-    read_hosts(reader, |reader| reader.read_extensible_array(FIRST_RELEASE_ROW_FIELD_COUNT, read_base_row))
-}
-
-fn read_hosts<'a>(
-    reader: &mut Reader<'a>,
-    read_host: impl FnMut(&mut Reader<'a>) -> Result<HostView, CborError>,
-) -> Result<HostTable, CborError> {
     let local_id = reader.id()?;
     let interval_hundredths = reader.uint()?;
     let isolated = reader.bool()?;
     let up_seconds = reader.uint()?;
-    let hosts = reader.bounded_list(HOSTS_MAX, read_host)?;
+    let hosts = reader.bounded_list(HOSTS_MAX, |reader| reader.read_extensible_array(ROW_FIELD_COUNT, read_row))?;
 
     if hosts.windows(2).any(|pair| pair[0].id >= pair[1].id) {
         return Err(CborError::OutOfRange);
     }
-    Ok(HostTable { own: local_id, interval_hundredths, isolated, up_seconds, hosts, hanging: Vec::new() })
+
+    let hanging = read_blocked_operations(reader)?;
+    Ok(HostTable { own: local_id, interval_hundredths, isolated, up_seconds, hosts, hanging })
 }
 
 fn write_blocked_operations(out: &mut Writer, operations: &[BlockedOperation]) {
@@ -170,12 +156,6 @@ pub(super) fn write_row(out: &mut Writer, host: &HostView) {
 }
 
 fn read_row(reader: &mut Reader<'_>) -> Result<HostView, CborError> {
-    let base = read_base_row(reader)?;
-    Ok(HostView { not_offered: reader.bool()?, further: read_optional_facts(reader)?, ..base })
-}
-
-/// Reads the fields that every release sends.
-fn read_base_row(reader: &mut Reader<'_>) -> Result<HostView, CborError> {
     let id = reader.id()?;
     let name = reader.name()?;
     let addresses = reader.bounded_list(1 + NETWORK_ADDRESSES_MAX, Reader::address)?;
@@ -199,8 +179,8 @@ fn read_base_row(reader: &mut Reader<'_>) -> Result<HostView, CborError> {
         collector: reader.bool()?,
         labels: reader.bounded_list(LABELS_MAX, Reader::label)?,
         software: reader.software_version()?,
-        not_offered: false,
-        further: OptionalFacts::default(),
+        not_offered: reader.bool()?,
+        further: read_optional_facts(reader)?,
     })
 }
 

@@ -57,10 +57,6 @@ fn each_refusal_gets_its_hint() {
         ("only root, the daemon's own user and group peermon-admin may drain or undrain this host", "sudo"),
         ("history is disabled ([history] hours = 0)", "change the setting"),
         ("the private daemon of user 0 does not serve user 1001", "peermon net join"),
-        // The wording of the earliest releases.
-        ("only root, the daemon's own user and group peermon-admin say whether this host takes work", "sudo"),
-        ("it remembers nothing: [history] hours = 0 in its settings", "change the setting"),
-        ("it is a private daemon of user 0, and not for user 1001", "peermon net join"),
         // A mention of root does not mean that sudo would help.
         ("cannot read /proc/self/root", "restart the daemon"),
     ] {
