@@ -226,8 +226,8 @@ impl History {
                 // `run` is the part of the outage that `segment` covers. Any source may correct a host's own account of
                 // its outage, because that account may start too early.
                 let is_own_account = run.source == Some(id) || self.contact.local_id() == Some(id);
-                // A source may correct its own report. An older daemon reports each address that the host has had, and
-                // shows the unused ones as down.
+                // A source may correct its own report. It may have shown an address that the host does not use
+                // as down.
                 let is_other_address =
                     run.source == source && presence.at(run.steps.start).steps.start <= segment.steps.start;
                 // The host itself may correct any outage, because it may only have been cut off.
@@ -274,8 +274,8 @@ impl History {
             return log.presence.runs(event.step..event.step + STEPS_PER_CELL + 1).any(|run| run.source == source);
         }
 
-        // While not all hosts are known for this time, a period from any peer will do. An older peer supplies readings
-        // without events.
+        // While not all hosts are known for this time, a period from any peer will do. A stored period may have
+        // readings without events.
         let is_gap = self.coverage.at(event.step).status == Status::Unknown;
         log.presence.runs(nearby).any(|run| run.source == source || is_gap && run.source.is_some())
     }

@@ -610,46 +610,6 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_backfill_data_never_changes_local_samples(
-        columns in proptest::collection::vec(
-            (any::<bool>(), 0_u8..4, any::<u32>(), 0_u8..4, prop_oneof![0_u32..9_000, any::<u32>()], any::<Vec<u8>>()),
-            0..9,
-        ),
-    ) {
-        let (mut history, now, malicious_peer) = history_with_malicious_peer();
-        let before = host_history(&history, now, "a").recent.figures;
-        let mut out = crate::model::cbor::Writer::default();
-        let first_position = |out: &mut crate::model::cbor::Writer| {
-            out.array_header(2);
-            out.id(NodeId::from_bytes([0; 6]));
-            out.uint(u8::MAX);
-        };
-        out.array_header(4);
-        first_position(&mut out);
-        out.bool(true);
-        first_position(&mut out);
-        out.array_header(columns.len() + 1);
-        // One valid column proves that the piece gets past the header.
-        let valid = (true, 0, 0, 0, 600, vec![9, 9]);
-        for (is_known, departure_code, last_sample_age, metric, end_age, cells) in [valid].into_iter().chain(columns) {
-            out.array_header(7);
-            out.id(if is_known { malicious_peer } else { NodeId::from_bytes([last_sample_age as u8; 6]) });
-            out.text("x");
-            for number in [departure_code.into(), last_sample_age, metric.into(), end_age] {
-                out.uint(number);
-            }
-            out.bytes(&cells);
-        }
-        history.handle_backfill_message(now, malicious_peer, &BackfillMessage::Told(out.into_bytes().into()), &mut 0);
-        prop_assert!(!history.query(now, &HistoryQuery::Events).heard_from.is_empty());
-        let after = host_history(&history, now, "a").recent.figures;
-        for old in before {
-            let new = after.iter().find(|new| new.figure == old.figure).unwrap();
-            prop_assert!(new.mean.ends_with(&old.mean));
-        }
-    }
-
-    #[test]
     fn altered_excerpts_never_change_local_samples(changes in proptest::collection::vec(any::<(usize, u8)>(), 0..4)) {
         let (mut history, now, peer) = history_with_malicious_peer();
         let before = host_history(&history, now, "a").recent.figures.remove(0).mean;

@@ -10,7 +10,6 @@
 //!
 //! A *step* is 5 s, a *cell* is five minutes, and a *piece* is one datagram of a reply.
 
-mod legacy;
 mod responder;
 
 use std::cmp::Reverse;
@@ -23,7 +22,7 @@ use super::{History, STARTUP_STEPS, STEP_DURATION, STEPS_PER_CELL, STEPS_PER_HOU
 use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::{BackfillMessage, NodeId, Timestamp};
 
-/// The first item of a message. The messages of older daemons start with an array.
+/// The first item of a message.
 const REQUEST: u8 = 0;
 const EXCERPTS: u8 = 1;
 const END: u8 = 2;
@@ -78,8 +77,6 @@ pub(super) struct Backfill {
     pub has_asked_all_peers: bool,
     /// For each peer that did not answer, the step from which it is asked again and the length of that pause.
     retries: BTreeMap<NodeId, (u64, u64)>,
-    /// Older daemons have supplied the readings up to this step.
-    legacy_end: u64,
 }
 
 impl Backfill {
@@ -104,8 +101,6 @@ struct Fetch {
     cursor: Cursor,
     /// The pieces that have overtaken an earlier one, by their cursors.
     early_pieces: BTreeMap<Cursor, Box<[u8]>>,
-    /// Set once the peer has turned out to be an older daemon.
-    legacy_cursor: Option<legacy::Cursor>,
     deadline_step: u64,
     silent_steps: u8,
     has_new_data: bool,
@@ -141,13 +136,10 @@ impl History {
         let fetch = self.backfill.fetch.as_ref()?;
         // Ask in step 1 and, without an answer, again in steps 3 and 4. Steps 2 and 5 only wait. A reply takes up to
         // two steps, because both sides handle messages only when they sample.
-        let request = match (fetch.silent_steps, fetch.legacy_cursor) {
-            (2 | 5, _) => return None,
-            // An older daemon ignores the current format, so the last attempt uses the old one.
-            (4, _) | (_, Some(_)) => self.encode_legacy_request(now, fetch),
-            _ => self.encode_request(now, fetch),
-        };
-        Some((fetch.peer, BackfillMessage::Asked(request.into())))
+        if matches!(fetch.silent_steps, 2 | 5) {
+            return None;
+        }
+        Some((fetch.peer, BackfillMessage::Asked(self.encode_request(now, fetch).into())))
     }
 
     /// Ends a fetch that is unanswered or overdue. Its peer is not asked for five minutes, and the pause doubles each
@@ -192,7 +184,6 @@ impl History {
             steps,
             is_about_lab,
             early_pieces: BTreeMap::new(),
-            legacy_cursor: None,
             deadline_step: self.step + FETCH_STEPS_MAX,
             silent_steps: 0,
             has_new_data: false,
@@ -240,23 +231,13 @@ impl History {
         message: &BackfillMessage,
         pieces_sent: &mut usize,
     ) -> Vec<BackfillMessage> {
-        let mut reader = Reader::new(message.as_bytes());
-        let is_legacy = reader.clone().array_header().is_ok();
         if let BackfillMessage::Asked(_) = message {
-            let pieces = if is_legacy {
-                self.answer_legacy_request(received_at, &mut reader, pieces_sent)
-            } else {
-                self.answer_request(received_at, &mut reader, pieces_sent)
-            };
+            let pieces = self.answer_request(received_at, &mut Reader::new(message.as_bytes()), pieces_sent);
             return pieces.unwrap_or_default().into_iter().map(|piece| BackfillMessage::Told(piece.into())).collect();
         }
 
         let Some(mut fetch) = self.backfill.fetch.take_if(|fetch| fetch.peer == sender) else { return Vec::new() };
-        let is_finished = if is_legacy {
-            self.merge_legacy_piece(received_at, &mut reader, &mut fetch)
-        } else {
-            self.merge_in_order(message.as_bytes(), &mut fetch)
-        };
+        let is_finished = self.merge_in_order(message.as_bytes(), &mut fetch);
         // The rest of a malformed piece is ignored.
         if is_finished.unwrap_or(false) {
             self.finish_fetch(&fetch);
