@@ -1,8 +1,10 @@
 //! The built-in health checks, which `[sense.checks]` enables and `peermon sense` runs. A check that cannot determine
 //! its result does not count as failing.
 
+use std::ffi::OsStr;
 use std::io::{ErrorKind, Read};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,12 +12,11 @@ use std::{fs, thread};
 
 use crossbeam::channel::{self, Receiver};
 use nix::sys::statvfs::{Statvfs, statvfs};
-use procfs::process::MountInfo;
 
 use super::container::Container;
 use super::machine::{LocalMachine, read};
 use super::pressure;
-use crate::os::fs::fuse;
+use crate::os::fs::mountinfo::MountEntry;
 use crate::os::process::tool;
 
 /// The timeout for sshd, timedatectl and network file systems.
@@ -77,7 +78,7 @@ impl BuiltInCheck {
                 problem => Ok(problem),
             },
             Self::ReadOnly => {
-                let mountinfo = read(&machine.proc.join("self/mountinfo")).ok_or("cannot read mountinfo")?;
+                let mountinfo = fs::read(machine.proc.join("self/mountinfo")).map_err(|_| "cannot read mountinfo")?;
                 check_read_only_root(&mountinfo, machine)
             }
             Self::Gpu => Err("the GPU check needs a running daemon".to_owned()),
@@ -154,35 +155,27 @@ impl DirCheck {
 }
 
 fn check_dir(path: &Path, machine: &LocalMachine) -> CheckOutcome {
-    if mount_of(path, machine).is_some_and(|mount| is_read_only_after_error(&mount, machine)) {
+    let mountinfo = fs::read(machine.proc.join("self/mountinfo")).unwrap_or_default();
+    let mount = path.canonicalize().ok().and_then(|path| MountEntry::containing(&mountinfo, &path));
+    if mount.is_some_and(|mount| is_read_only_after_error(&mount, machine)) {
         return Ok(Some(format!("{} is read-only", path.display())));
     }
     check_disk_space(path)
 }
 
-/// The latest, innermost mount that holds `path`.
-fn mount_of(path: &Path, machine: &LocalMachine) -> Option<MountInfo> {
-    let path = path.canonicalize().ok()?;
-    let mountinfo = read(&machine.proc.join("self/mountinfo"))?;
-    let enclosing = mountinfo.lines().filter(|line| {
-        line.split(' ').nth(4).is_some_and(|mount_point| path.starts_with(fuse::unescape_path(mount_point.as_bytes())))
-    });
-    enclosing
-        .filter_map(|line| MountInfo::from_line(line).ok())
-        .max_by_key(|mount| mount.mount_point.components().count())
-}
-
 /// Whether ext4 has stopped writes to `mount` because of an error. Depending on the kernel, the superblock options then
 /// show `emergency_ro`, `ro` or still `rw`. The last two count only if ext4 has recorded an error.
-fn is_read_only_after_error(mount: &MountInfo, machine: &LocalMachine) -> bool {
-    if mount.super_options.contains_key("emergency_ro") {
+fn is_read_only_after_error(mount: &MountEntry<'_>, machine: &LocalMachine) -> bool {
+    if mount.has_super_option("emergency_ro") {
         return true;
     }
 
-    let Ok(device) = fs::read_link(machine.sys.join("dev/block").join(&mount.majmin)) else { return false };
+    let Ok(device) = fs::read_link(machine.sys.join("dev/block").join(OsStr::from_bytes(mount.device))) else {
+        return false;
+    };
     let Some(name) = device.file_name() else { return false };
     let statistics = machine.sys.join("fs/ext4").join(name);
-    if mount.super_options.contains_key("ro") {
+    if mount.has_super_option("ro") {
         return read_number(&statistics.join("errors_count")).is_some_and(|count| count > 0);
     }
 
@@ -218,10 +211,9 @@ pub(super) fn stat_file_system(path: &Path) -> Result<Statvfs, String> {
 
 /// Checks that `/` is writable, by its superblock options. The mount's own flags, and so `statvfs`, always report
 /// read-only under systemd's `ProtectSystem=strict`.
-fn check_read_only_root(mountinfo: &str, machine: &LocalMachine) -> CheckOutcome {
-    let mut mounts = mountinfo.lines().rev().filter(|line| line.split(' ').nth(4) == Some("/"));
-    let root = mounts.find_map(|line| MountInfo::from_line(line).ok()).ok_or("mountinfo does not list /")?;
-    let is_read_only = root.super_options.contains_key("ro") || is_read_only_after_error(&root, machine);
+fn check_read_only_root(mountinfo: &[u8], machine: &LocalMachine) -> CheckOutcome {
+    let root = MountEntry::containing(mountinfo, Path::new("/")).ok_or("mountinfo does not list /")?;
+    let is_read_only = root.has_super_option("ro") || is_read_only_after_error(&root, machine);
     Ok(is_read_only.then(|| "/ is read-only".to_owned()))
 }
 
@@ -318,14 +310,14 @@ mod tests {
         let check = |options: &str| {
             let other_mounts = "1 1 0:2 / / rw - rootfs rootfs rw\n30 22 7:0 / /snap/a ro - squashfs /dev/loop0 ro";
             check_read_only_root(
-                &format!("{other_mounts}\n22 1 8:1 / / ro,nosuid - ext4 /dev/sda1 {options}\n"),
+                format!("{other_mounts}\n22 1 8:1 / / ro,nosuid - ext4 /dev/sda1 {options}\n").as_bytes(),
                 &machine(),
             )
         };
         assert_eq!(check("rw,errors=remount-ro"), Ok(None));
         assert!(check("ro,errors=remount-ro").unwrap().is_some());
         assert!(check("rw,emergency_ro").unwrap().is_some());
-        assert!(check_read_only_root("", &machine()).is_err());
+        assert!(check_read_only_root(b"", &machine()).is_err());
     }
 
     #[test]

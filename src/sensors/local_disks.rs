@@ -11,7 +11,7 @@ use super::machine::{LocalMachine, read};
 use super::mounts::Mountinfo;
 use super::source::ReadContext;
 use super::volumes::Volume;
-use crate::os::fs::fuse;
+use crate::os::fs::mountinfo::MountEntry;
 
 /// The file system types that are read. Others may wait for a server, or are full by design, like squashfs and
 /// efivarfs.
@@ -145,16 +145,15 @@ struct Mount {
 }
 
 fn add_mount(mounts: &mut BTreeMap<PathBuf, Mount>, line: &[u8]) {
-    let fields: Vec<&[u8]> = line.trim_ascii_end().split(|byte| *byte == b' ').collect();
-    let [_, _, device, root, path, .., fs_type, source, options] = fields[..] else { return };
-    let path = fuse::unescape_path(path);
+    let Some(entry) = MountEntry::parse(line) else { return };
+    let is_writable = entry.has_super_option("rw");
+    let MountEntry { device, root, mount_point: path, fs_type, source, .. } = entry;
 
     let is_local = LOCAL_TYPES.iter().any(|name| name.as_bytes() == fs_type)
         && mounts.get(&path).is_none_or(|covered| covered.is_local);
     let is_system_dir = path != Path::new("/dev/shm") && SYSTEM_DIRS.iter().any(|dir| path.starts_with(dir));
     let is_hidden = root.ends_with(b"/inaccessible/dir");
-    // These are the superblock's options, because `ProtectSystem` makes every mount's own flags read-only.
-    let stores_data = options.starts_with(b"rw") && !is_hidden && !(is_system_dir && fs_type.ends_with(b"tmpfs"));
+    let stores_data = is_writable && !is_hidden && !(is_system_dir && fs_type.ends_with(b"tmpfs"));
 
     let pool =
         if fs_type == b"zfs" { String::from_utf8_lossy(source).split('/').next().map(str::to_owned) } else { None };

@@ -13,6 +13,7 @@ use super::container::Container;
 use super::machine::LocalMachine;
 use super::source::{CachedFile, FileBackingKind, FileVersion, ReadContext};
 use crate::os::fs::fuse;
+use crate::os::fs::mountinfo::MountEntry;
 
 /// The lines of `mountinfo` that describe cgroups, or mounts above or below `/proc` and `/sys`. Other mounts, of which
 /// a host can have thousands, take no memory and invalidate no cache.
@@ -39,13 +40,13 @@ impl MountTable {
 
     /// Whether `/` is read-only by its superblock options. `ProtectSystem` makes every mount's own flags read-only.
     pub(super) fn is_root_read_only(&self) -> bool {
-        let table = String::from_utf8_lossy(&self.lines);
-        let root = table.lines().rfind(|line| line.split(' ').nth(4) == Some("/"));
-        root.and_then(|line| line.rsplit(' ').next()?.split(',').next()) == Some("ro")
+        MountEntry::containing(&self.lines, Path::new("/")).is_some_and(|root| root.has_super_option("ro"))
     }
 
     pub(super) fn cgroup_lines(&self) -> impl Iterator<Item = &[u8]> {
-        self.lines.split(|byte| *byte == b'\n').filter(|line| is_cgroup_mount(line))
+        self.lines
+            .split(|byte| *byte == b'\n')
+            .filter(|line| MountEntry::parse(line).is_some_and(|mount| is_cgroup_mount(&mount)))
     }
 }
 
@@ -114,16 +115,15 @@ impl MountWatcher {
 }
 
 fn is_relevant_mount(line: &[u8], machine: &LocalMachine) -> bool {
-    let Some(mount_point) = line.split(|byte| *byte == b' ').nth(4).map(fuse::unescape_path) else { return false };
-    is_cgroup_mount(line)
+    let Some(mount) = MountEntry::parse(line) else { return false };
+    is_cgroup_mount(&mount)
         || [&machine.proc, &machine.sys]
             .iter()
-            .any(|root| root.starts_with(&mount_point) || mount_point.starts_with(root))
+            .any(|root| root.starts_with(&mount.mount_point) || mount.mount_point.starts_with(root))
 }
 
-fn is_cgroup_mount(line: &[u8]) -> bool {
-    let fs_type = line.split(|byte| *byte == b' ').skip_while(|field| *field != b"-").nth(1);
-    matches!(fs_type, Some(b"cgroup" | b"cgroup2"))
+fn is_cgroup_mount(mount: &MountEntry<'_>) -> bool {
+    matches!(mount.fs_type, b"cgroup" | b"cgroup2")
 }
 
 #[cfg(test)]

@@ -2,11 +2,11 @@
 //! (fs/fuse/dev.c, `request_wait_answer`), which keeps its whole process and that process's ports alive. Another
 //! process therefore tries the read first.
 
-use std::ffi::OsString;
 use std::fs;
-use std::os::unix::ffi::OsStringExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
+
+use super::mountinfo::MountEntry;
 
 /// If `path` is on FUSE, waits until another process has read it. Returns whether it is on FUSE. This wait can be
 /// interrupted.
@@ -34,32 +34,7 @@ pub fn read_in_child_process(path: &Path) {
 /// Whether the latest, innermost mount that contains `path` is FUSE, according to `mounts` (mountinfo in proc(5)).
 #[must_use]
 pub fn is_on_fuse(mounts: &[u8], path: &Path) -> bool {
-    let enclosing_mounts = mounts.split(|byte| *byte == b'\n').filter_map(|line| {
-        let mut fields = line.split(|byte| *byte == b' ');
-        let mount_point = unescape_path(fields.nth(4)?);
-        let fs_type = fields.skip_while(|field| *field != b"-").nth(1)?;
-        if !path.starts_with(&mount_point) {
-            return None;
-        }
-        Some((mount_point.components().count(), fs_type.starts_with(b"fuse")))
-    });
-    enclosing_mounts.max_by_key(|(depth, _)| *depth).is_some_and(|(_, is_fuse)| is_fuse)
-}
-
-/// Decodes a path in mountinfo, where spaces, tabs, newlines and backslashes are written as `\` and three octal digits.
-#[must_use]
-pub fn unescape_path(mut text: &[u8]) -> PathBuf {
-    let mut bytes = Vec::with_capacity(text.len());
-    while let [first, rest @ ..] = text {
-        let digits = rest.get(..3).and_then(|digits| u8::from_str_radix(std::str::from_utf8(digits).ok()?, 8).ok());
-        let (byte, remaining) = match digits {
-            Some(byte) if *first == b'\\' => (byte, &rest[3..]),
-            _ => (*first, rest),
-        };
-        bytes.push(byte);
-        text = remaining;
-    }
-    OsString::from_vec(bytes).into()
+    MountEntry::containing(mounts, path).is_some_and(|mount| mount.fs_type.starts_with(b"fuse"))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ pub mod atomic_file;
 pub mod fuse;
 pub mod key_access;
 pub mod lock;
+pub mod mountinfo;
 pub mod nfs;
 pub mod runtime;
 pub mod secret;
