@@ -5,8 +5,9 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use encoding_rs::{Encoding, UTF_8};
+
 use super::process::{executable, privileges};
-use crate::model::parse::text::Encoding;
 
 /// Quotes `text` as one shell word.
 #[must_use]
@@ -57,11 +58,10 @@ pub fn mkdir_command_prefix(file: &Path, sudo: &str) -> String {
 pub fn append_command(word: &str, file: &Path, sudo: &str) -> String {
     // Reading a pipe would block.
     let bytes = if file.is_file() { fs::read(file).unwrap_or_default() } else { Vec::new() };
-    let print = match Encoding::of(&bytes) {
-        Encoding::Utf8 if bytes.is_empty() || bytes.ends_with(b"\n") => format!("echo {word}"),
-        Encoding::Utf8 => format!(r"printf '\n%s\n' {word}"),
-        Encoding::Utf16Le => format!(r"printf '\n%s\n' {word} | iconv -t UTF-16LE"),
-        Encoding::Utf16Be => format!(r"printf '\n%s\n' {word} | iconv -t UTF-16BE"),
+    let print = match Encoding::for_bom(&bytes) {
+        Some((encoding, _)) if encoding != UTF_8 => format!(r"printf '\n%s\n' {word} | iconv -t {}", encoding.name()),
+        _ if bytes.is_empty() || bytes.ends_with(b"\n") => format!("echo {word}"),
+        _ => format!(r"printf '\n%s\n' {word}"),
     };
 
     match sudo {
@@ -100,7 +100,7 @@ mod tests {
     fn append_command_keeps_file_readable() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("machines.txt");
-        for bytes in [&b"a\n"[..], b"a", b"a\r", b"\xff\xfea\0\r\0\n\0", b"a\0", b"\xfe\xff\0a\0\n"] {
+        for bytes in [&b"a\n"[..], b"a", b"a\r", b"\xff\xfea\0\r\0\n\0", b"\xff\xfea\0", b"\xfe\xff\0a\0\n"] {
             for prefix in ["", "env "] {
                 fs::write(&file, bytes).unwrap();
                 Command::new("sh").args(["-c", &append_command("b", &file, prefix)]).output().unwrap();

@@ -129,7 +129,7 @@ impl Executables {
 
 /// Identifies an executable by its contents, because different builds can have the same version.
 pub(crate) fn build_id(executable: &[u8]) -> String {
-    Sha256::digest(executable).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(executable))
 }
 
 /// The file name suffix of the portable build for `host`.

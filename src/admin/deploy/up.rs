@@ -325,7 +325,7 @@ fn seed_file_text(hosts: &[&HostProfile], ports: Ports) -> String {
 /// A fingerprint that shows whether a daemon has loaded these files, without revealing the key.
 fn fingerprint_seeds_and_key(seed_text: &str, key: &str) -> String {
     let digest = Sha256::new().chain_update(seed_text).chain_update([0]).chain_update(key).finalize();
-    digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&digest[..8])
 }
 
 /// Starts all hosts. The executable is copied once per shared home directory, and again only if that fails.

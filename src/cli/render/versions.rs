@@ -33,12 +33,9 @@ pub fn group_by_version(hosts: &[&HostView]) -> Vec<VersionGroup> {
     versions
 }
 
-/// A sort key that approximates Semantic Versioning: parts compare numerically, and pre-releases sort first.
-pub(crate) fn version_sort_key(version: &str) -> (Vec<u64>, bool, Vec<(u64, String)>) {
-    let (numbers, pre_release) = version.split_once(['-', '~']).unwrap_or((version, ""));
-    let number = |part: &str| part.parse().unwrap_or(0);
-    let parts = pre_release.split('.').map(|part| (number(part), part.to_owned())).collect();
-    (numbers.split('.').map(number).collect(), pre_release.is_empty(), parts)
+/// A sort key by Semantic Versioning. Text that is not a version sorts first.
+pub(crate) fn version_sort_key(version: &str) -> Option<semver::Version> {
+    version.parse().ok()
 }
 
 /// A line for each version.

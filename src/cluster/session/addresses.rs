@@ -4,16 +4,18 @@
 //! source therefore cannot make us flood a victim.
 
 use std::net::IpAddr;
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use super::lru::LruMap;
+use lru::LruCache;
+
 use crate::cluster::rate_limit::{Rate, TokenBucket};
 use crate::model::Timestamp;
 use crate::wire::limits::DATAGRAM_LEN_MAX;
 
 /// Maximum addresses tracked, enough for a mass join of a large network. An evicted address gets fresh budgets, but
 /// must send again before anything is sent to it.
-pub(super) const TRACKED_ADDRESSES_MAX: usize = 4_096;
+pub(super) const TRACKED_ADDRESSES_MAX: NonZeroUsize = NonZeroUsize::new(4_096).expect("it is not zero");
 
 /// The hello rate per address: eight hosts, each sending one a second with each of four keys. The burst is twice that.
 const HELLO_RATE: Rate = Rate { burst: 64, refill_interval: Duration::from_micros(31_250) };
@@ -31,7 +33,7 @@ const REPLY_ALLOWANCE_AFTER_HANDSHAKE: ReplyAllowance = ReplyAllowance { datagra
 
 /// The addresses from which a non-member's datagram was decrypted.
 #[derive(Clone, Debug)]
-pub(super) struct AddressLimits(LruMap<IpAddr, AddressState>);
+pub(super) struct AddressLimits(LruCache<IpAddr, AddressState>);
 
 /// Traffic received and not yet answered. Both datagrams and bytes are counted, so that no reply exceeds its request
 /// whatever headers the network adds.
@@ -53,7 +55,7 @@ struct AddressState {
 
 impl AddressLimits {
     pub fn new() -> Self {
-        Self(LruMap::new(TRACKED_ADDRESSES_MAX))
+        Self(LruCache::sparse(TRACKED_ADDRESSES_MAX))
     }
 
     /// Whether a hello from this address may be answered.
@@ -89,7 +91,7 @@ impl AddressLimits {
 
     /// Whether a datagram of this size may be sent to the address. If so, it is charged.
     pub fn try_consume_allowance(&mut self, address: IpAddr, bytes: usize) -> bool {
-        let Some(state) = self.0.touch(address.to_canonical()) else { return false };
+        let Some(state) = self.0.get_mut(&address.to_canonical()) else { return false };
         let Some(datagrams) = state.reply_allowance.datagrams.checked_sub(1) else { return false };
         let Some(bytes) = state.reply_allowance.bytes.checked_sub(bytes) else { return false };
 
@@ -99,21 +101,16 @@ impl AddressLimits {
 
     /// The key that the peer at this address holds.
     pub fn key_id(&self, address: IpAddr) -> Option<u8> {
-        self.0.get(address.to_canonical()).map(|state| state.key_id)
+        self.0.peek(&address.to_canonical()).map(|state| state.key_id)
     }
 
     fn state_mut(&mut self, now: Timestamp, address: IpAddr) -> &mut AddressState {
-        let address = address.to_canonical();
-        if self.0.get(address).is_none() {
-            let initial_state = AddressState {
-                hello_rate_limit: TokenBucket::with_rate(now, HELLO_RATE),
-                request_rate_limit: TokenBucket::with_rate(now, REQUEST_RATE),
-                reply_allowance: ReplyAllowance::default(),
-                key_id: 0,
-            };
-            self.0.insert(address, initial_state);
-        }
-        self.0.touch(address).expect("inserted above")
+        self.0.get_or_insert_mut(address.to_canonical(), || AddressState {
+            hello_rate_limit: TokenBucket::with_rate(now, HELLO_RATE),
+            request_rate_limit: TokenBucket::with_rate(now, REQUEST_RATE),
+            reply_allowance: ReplyAllowance::default(),
+            key_id: 0,
+        })
     }
 
     #[cfg(test)]

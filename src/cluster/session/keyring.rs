@@ -255,7 +255,7 @@ impl fmt::Debug for Keyring {
 /// The text of a new key file with one key. The bytes must come from system entropy.
 #[must_use]
 pub fn format_key_file(entropy: &[u8; KEY_BYTES]) -> String {
-    let digits: String = entropy.iter().map(|byte| format!("{byte:02x}")).collect();
+    let digits = hex::encode(entropy);
     format!(
         "# peermon cluster key. Anyone who has it can join the network, so keep it secret (mode 0600, or\n\
          # 0640 with group peermon). Copy it to every host. Up to {KEYS_MAX} keys, one per line; the first is primary.\n\
@@ -270,13 +270,7 @@ fn parse_key_bytes(line: usize, digits: &str) -> Result<Zeroizing<[u8; KEY_BYTES
     }
 
     let mut bytes = Zeroizing::new([0; KEY_BYTES]);
-    let mut values = digits.chars().map(|digit| digit.to_digit(16).and_then(|value| u8::try_from(value).ok()));
-    for byte in bytes.iter_mut() {
-        let (Some(Some(high)), Some(Some(low))) = (values.next(), values.next()) else {
-            return Err(KeyError::InvalidDigit { line });
-        };
-        *byte = high << 4 | low;
-    }
+    hex::decode_to_slice(digits, &mut *bytes).map_err(|_| KeyError::InvalidDigit { line })?;
 
     if bytes.iter().all(|byte| *byte == bytes[0]) { Err(KeyError::Guessable { line }) } else { Ok(bytes) }
 }
@@ -357,7 +351,7 @@ mod tests {
 
         #[test]
         fn errors_and_debug_output_never_leak_keys(entropy: [u8; KEY_BYTES], cut in 0usize..64, junk in "[g-z]{1,4}") {
-            let digits: String = entropy.iter().map(|byte| format!("{byte:02x}")).collect();
+            let digits = hex::encode(entropy);
             let texts = [
                 digits.clone(),
                 digits[cut..].to_owned(),

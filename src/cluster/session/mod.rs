@@ -25,7 +25,6 @@
 mod addresses;
 mod hellos;
 mod keyring;
-mod lru;
 pub mod pairing;
 mod pairs;
 #[cfg(test)]
@@ -40,6 +39,8 @@ mod window;
 
 use std::net::{IpAddr, SocketAddr};
 
+use lru::LruCache;
+
 use crate::cluster::auth::{SessionKeys, SharedSecret};
 use crate::cluster::rate_limit::TokenBucket;
 use crate::model::{
@@ -52,7 +53,6 @@ use crate::wire::notice;
 use addresses::AddressLimits;
 use hellos::{Challenge, HelloTracker};
 use keyring::{Cipher, Key};
-use lru::LruMap;
 use pairs::{KEY_AGREEMENT_RATE, PairwiseKeyCache, PairwiseKeyState, challenge_response};
 use rejects::RejectCounters;
 use seal::{DatagramEncryptor, DatagramKind, Header, UNKNOWN_RECEIVER};
@@ -121,9 +121,9 @@ pub struct Session {
     hellos: HelloTracker,
     addresses: AddressLimits,
     /// The sessions in which addresses without known metadata have responded.
-    verified_sessions: LruMap<SocketAddr, SessionId>,
+    verified_sessions: LruCache<SocketAddr, SessionId>,
     /// The public keys of peers without known metadata.
-    peer_keys: LruMap<SessionId, PairwiseKeyState>,
+    peer_keys: LruCache<SessionId, PairwiseKeyState>,
     key_cache: PairwiseKeyCache,
     /// Separate limits for members and others, so that a flood of new keys cannot block key agreement with members.
     member_agreement_rate_limit: TokenBucket,
@@ -156,8 +156,8 @@ impl Session {
             senders: SenderTable::new(),
             hellos: HelloTracker::default(),
             addresses: AddressLimits::new(),
-            verified_sessions: LruMap::new(addresses::TRACKED_ADDRESSES_MAX),
-            peer_keys: LruMap::new(addresses::TRACKED_ADDRESSES_MAX),
+            verified_sessions: LruCache::sparse(addresses::TRACKED_ADDRESSES_MAX),
+            peer_keys: LruCache::sparse(addresses::TRACKED_ADDRESSES_MAX),
             key_cache: PairwiseKeyCache::default(),
             member_agreement_rate_limit: TokenBucket::with_rate(now, KEY_AGREEMENT_RATE),
             non_member_agreement_rate_limit: TokenBucket::with_rate(now, KEY_AGREEMENT_RATE),
@@ -270,10 +270,10 @@ impl Session {
 
     /// Adds `member`, or updates its address, session or keys.
     pub fn add_member(&mut self, now: Timestamp, member: Member) {
-        let is_verified = self.verified_sessions.get(member.address) == Some(&member.session);
+        let is_verified = self.verified_sessions.peek(&member.address) == Some(&member.session);
         // Datagrams of its previous session may be in flight, or that session may turn out to be the real one.
         if let Some((session, pair)) = self.senders.previous_pairwise_key(&member) {
-            self.peer_keys.insert(session, pair);
+            self.peer_keys.put(session, pair);
         }
         self.senders.add_member(now, &member, is_verified);
     }
@@ -431,7 +431,7 @@ impl Session {
 
         let address = self.hellos.complete_handshake(counter).ok_or(RejectReason::UnsolicitedWelcome)?;
         self.addresses.record_hello_reply(now, from.ip(), header.key_id);
-        self.verified_sessions.insert(address, header.session);
+        self.verified_sessions.put(address, header.session);
         let verified_members = self.senders.mark_verified(address, header.session);
         Ok(DecryptedDatagram::Welcome { address, session: header.session, verified_members })
     }

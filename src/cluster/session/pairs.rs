@@ -68,8 +68,8 @@ impl Session {
 
         // `senders` has the keys of *members*, the peers whose metadata is known, and `peer_keys` those of all others.
         // A key that either already has is left alone, so that a computed secret is kept.
-        if has_key && self.senders.pairwise_key_mut(session).is_none() && self.peer_keys.touch(session).is_none() {
-            self.peer_keys.insert(session, PairwiseKeyState::Pending(key));
+        if has_key && self.senders.pairwise_key_mut(session).is_none() && self.peer_keys.get_mut(&session).is_none() {
+            self.peer_keys.put(session, PairwiseKeyState::Pending(key));
         }
         Ok(*challenge)
     }
@@ -88,7 +88,7 @@ impl Session {
         let (key_state, agreement_rate_limit) = match self.senders.pairwise_key_mut(session) {
             Some(key_state) => (key_state, &mut self.member_agreement_rate_limit),
             None => (
-                self.peer_keys.touch(session).ok_or(RejectReason::DecryptionFailed)?,
+                self.peer_keys.get_mut(&session).ok_or(RejectReason::DecryptionFailed)?,
                 &mut self.non_member_agreement_rate_limit,
             ),
         };

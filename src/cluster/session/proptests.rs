@@ -54,8 +54,9 @@ impl Session {
     #[track_caller]
     fn assert_tables_bounded(&self) {
         let members = self.table_sizes()[0];
-        let limits = [HOSTS_MAX, 2 * members, 2 * members, NON_MEMBER_SESSIONS_MAX, EVICTED_SESSIONS_MAX];
-        let limits = limits.into_iter().chain([OUTSTANDING_HELLOS_MAX + ANSWERED_HELLOS_MAX, TRACKED_ADDRESSES_MAX]);
+        let limits = [HOSTS_MAX, 2 * members, 2 * members, NON_MEMBER_SESSIONS_MAX.get(), EVICTED_SESSIONS_MAX];
+        let limits =
+            limits.into_iter().chain([OUTSTANDING_HELLOS_MAX + ANSWERED_HELLOS_MAX, TRACKED_ADDRESSES_MAX.get()]);
         for (index, (size, limit)) in self.table_sizes().into_iter().zip(limits).enumerate() {
             assert!(size <= limit, "table {index} has {size} of {limit}");
         }
@@ -74,7 +75,7 @@ fn session_flood_keeps_tables_bounded_and_rejects_replays() {
         forger.start_session(NOW, SessionId::from_entropy(1_000 + u64::from(number)));
         let datagram = heartbeat(&mut forger, &host_member);
         let opened = host.decrypt_incoming(NOW, address(1_000 + number), &datagram);
-        let expected = if (number as usize) < EVICTED_SESSIONS_MAX + NON_MEMBER_SESSIONS_MAX {
+        let expected = if (number as usize) < EVICTED_SESSIONS_MAX + NON_MEMBER_SESSIONS_MAX.get() {
             Ok(())
         } else {
             Err(RejectReason::SessionTableFull)

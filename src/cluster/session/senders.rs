@@ -9,10 +9,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
+use lru::LruCache;
+
 use super::keyring::KEYS_MAX;
-use super::lru::LruMap;
 use super::pairs::PairwiseKeyState;
 use super::window::{REPLAY_WINDOW_SIZE, ReplayWindow};
 use crate::cluster::rate_limit::{Rate, TokenBucket};
@@ -20,7 +22,7 @@ use crate::model::{IdMap, Member, NodeId, SessionId, Timestamp};
 use crate::wire::limits::HOSTS_MAX;
 
 /// Maximum non-member sessions with a replay window, enough for a mass join. The most recently heard are kept.
-pub(super) const NON_MEMBER_SESSIONS_MAX: usize = 1_024;
+pub(super) const NON_MEMBER_SESSIONS_MAX: NonZeroUsize = NonZeroUsize::new(1_024).expect("it is not zero");
 
 /// Maximum sessions for which only the highest counter is kept: an hour of a large lab's restarts, in 2 MiB. Beyond
 /// this the host starts a new session, which invalidates all earlier datagrams.
@@ -42,7 +44,7 @@ const MEMBER_DATAGRAM_RATE: Rate = Rate { burst: 512, refill_interval: Duration:
 const HELLO_RATE: Rate = Rate { burst: 4, refill_interval: Duration::from_secs(5) };
 
 /// Maximum sessions whose rejected counters are tracked. An attack on more at once cannot be countered anyway.
-const REJECTED_SESSIONS_MAX: usize = 1_024;
+const REJECTED_SESSIONS_MAX: NonZeroUsize = NonZeroUsize::new(1_024).expect("it is not zero");
 
 /// The network may duplicate a datagram, which causes one rejection. This many in a row are taken for replays.
 const CONSECUTIVE_DUPLICATES_MAX: u32 = 2;
@@ -62,13 +64,13 @@ pub(super) struct SenderTable {
     members: IdMap<Peer>,
     advertised_sessions: BTreeSet<(SessionId, NodeId)>,
     member_replay_windows: BTreeMap<SessionId, ReplayWindow>,
-    non_member_replay_windows: LruMap<SessionId, ReplayWindow>,
+    non_member_replay_windows: LruCache<SessionId, ReplayWindow>,
     /// The highest counter of each session evicted from `non_member_replay_windows`.
     evicted_session_counters: BTreeMap<SessionId, u32>,
     /// Whether `evicted_session_counters` has filled up. An unknown session may then be a forgotten one, so it is
     /// rejected until this host starts a new session.
     is_session_table_full: bool,
-    replay_rejections: LruMap<SessionId, ReplayRejectionState>,
+    replay_rejections: LruCache<SessionId, ReplayRejectionState>,
 }
 
 /// A member.
@@ -119,10 +121,10 @@ impl SenderTable {
             members: IdMap::default(),
             advertised_sessions: BTreeSet::new(),
             member_replay_windows: BTreeMap::new(),
-            non_member_replay_windows: LruMap::new(NON_MEMBER_SESSIONS_MAX),
+            non_member_replay_windows: LruCache::sparse(NON_MEMBER_SESSIONS_MAX),
             evicted_session_counters: BTreeMap::new(),
             is_session_table_full: false,
-            replay_rejections: LruMap::new(REJECTED_SESSIONS_MAX),
+            replay_rejections: LruCache::sparse(REJECTED_SESSIONS_MAX),
         }
     }
 
@@ -155,7 +157,7 @@ impl SenderTable {
 
     /// Whether `counter` was, or may have been, seen before in `session`.
     pub fn has_seen(&self, session: SessionId, counter: u32) -> bool {
-        match self.member_replay_windows.get(&session).or_else(|| self.non_member_replay_windows.get(session)) {
+        match self.member_replay_windows.get(&session).or_else(|| self.non_member_replay_windows.peek(&session)) {
             Some(window) => window.has_seen(counter),
             None => {
                 self.evicted_session_counters.get(&session).is_some_and(|highest_counter| counter <= *highest_counter)
@@ -166,13 +168,13 @@ impl SenderTable {
     /// Records an authenticated `counter` in `session`. Returns false if an unknown session cannot be distinguished
     /// from a forgotten one, in which case the datagram must be rejected.
     pub fn record_counter(&mut self, session: SessionId, counter: u32) -> bool {
-        if let Some(replay_rejections) = self.replay_rejections.get_mut(session) {
+        if let Some(replay_rejections) = self.replay_rejections.peek_mut(&session) {
             replay_rejections.consecutive_rejections = 0;
         }
 
         if let Some(window) = self.member_replay_windows.get_mut(&session) {
             window.mark_seen(counter);
-        } else if let Some(window) = self.non_member_replay_windows.touch(session) {
+        } else if let Some(window) = self.non_member_replay_windows.get_mut(&session) {
             window.mark_seen(counter);
         } else {
             let Some(mut window) = self.take_non_member_replay_window(session) else { return false };
@@ -188,14 +190,11 @@ impl SenderTable {
     /// reached that counter learns that another host is using its session. Returns `None` if the network may have
     /// duplicated the datagram, or if the owner was just notified.
     pub fn record_rejected_counter(&mut self, now: Timestamp, session: SessionId, counter: u32) -> Option<u32> {
-        let window = self.member_replay_windows.get(&session).or_else(|| self.non_member_replay_windows.get(session));
+        let window = self.member_replay_windows.get(&session).or_else(|| self.non_member_replay_windows.peek(&session));
         let highest_counter = window
             .map_or_else(|| self.evicted_session_counters.get(&session).copied(), ReplayWindow::highest_counter)?;
 
-        if self.replay_rejections.touch(session).is_none() {
-            self.replay_rejections.insert(session, ReplayRejectionState::default());
-        }
-        let replay_rejections = self.replay_rejections.get_mut(session)?;
+        let replay_rejections = self.replay_rejections.get_or_insert_mut(session, ReplayRejectionState::default);
         replay_rejections.consecutive_rejections += 1;
 
         // Assume that the network duplicated the datagram if its counter is still within the window, and this is the
@@ -336,7 +335,7 @@ impl SenderTable {
     fn take_non_member_replay_window(&mut self, session: SessionId) -> Option<ReplayWindow> {
         let existing_replay_window = self
             .non_member_replay_windows
-            .remove(session)
+            .pop(&session)
             .or_else(|| self.evicted_session_counters.remove(&session).map(ReplayWindow::from_highest_counter));
         existing_replay_window.or_else(|| (!self.is_session_table_full).then_some(ReplayWindow::EMPTY))
     }
@@ -355,7 +354,8 @@ impl SenderTable {
             return;
         }
 
-        let evicted = self.non_member_replay_windows.insert(session, window);
+        // `push` also returns an entry that it has merely replaced.
+        let evicted = self.non_member_replay_windows.push(session, window).filter(|(other, _)| *other != session);
         let Some((session, window)) = evicted else { return };
         let Some(highest_counter) = window.highest_counter() else { return };
 
@@ -400,7 +400,7 @@ mod tests {
             sessions.by_ref().take(EVICTED_SESSIONS_MAX).map(|session| (session, 0)).collect();
 
         // Members that leave still hand over their windows.
-        for session in sessions.take(NON_MEMBER_SESSIONS_MAX + 1) {
+        for session in sessions.take(NON_MEMBER_SESSIONS_MAX.get() + 1) {
             senders.store_non_member_window(session, ReplayWindow::from_highest_counter(0));
         }
         assert_eq!(senders.evicted_session_counters.len(), EVICTED_SESSIONS_MAX);

@@ -5,20 +5,22 @@
 //! rejoin. The source may be spoofed, so this module limits those replies.
 
 use std::net::IpAddr;
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use super::lru::LruMap;
+use lru::LruCache;
+
 use crate::model::Timestamp;
 
 /// Maximum addresses tracked. One responding peer is enough to rejoin.
-const TRACKED_ADDRESSES_MAX: usize = 64;
+const TRACKED_ADDRESSES_MAX: NonZeroUsize = NonZeroUsize::new(64).expect("it is not zero");
 
 /// Minimum time between two replies to an address, since our hello is already on its way.
 const REPLY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Traffic received and not yet answered.
 #[derive(Clone, Debug)]
-pub(super) struct StaleSessionSenders(LruMap<IpAddr, StaleSenderState>);
+pub(super) struct StaleSessionSenders(LruCache<IpAddr, StaleSenderState>);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct StaleSenderState {
@@ -28,17 +30,14 @@ struct StaleSenderState {
 
 impl StaleSessionSenders {
     pub fn new() -> Self {
-        Self(LruMap::new(TRACKED_ADDRESSES_MAX))
+        Self(LruCache::sparse(TRACKED_ADDRESSES_MAX))
     }
 
     /// Credits an unauthenticated datagram to its source address, and returns whether a reply of `reply_len` bytes may
     /// be sent there. If so, it is charged, so that replies never exceed what was received.
     pub fn allow_reply(&mut self, now: Timestamp, from: IpAddr, bytes: usize, reply_len: usize) -> bool {
-        let from = from.to_canonical();
-        if self.0.get(from).is_none() {
-            self.0.insert(from, StaleSenderState { bytes: 0, next_reply_time: now });
-        }
-        let Some(state) = self.0.touch(from) else { return false };
+        let state =
+            self.0.get_or_insert_mut(from.to_canonical(), || StaleSenderState { bytes: 0, next_reply_time: now });
 
         state.bytes = (state.bytes + bytes).min(2 * reply_len);
         if state.bytes < reply_len || now < state.next_reply_time {

@@ -48,7 +48,7 @@ pub(super) struct HostChoiceStore {
 impl HostChoiceStore {
     /// The directory for the options in `args`.
     pub fn directory(environment: &Environment, args: &[String]) -> Option<PathBuf> {
-        let hash: String = Sha256::digest(args.join("\0"))[..8].iter().map(|byte| format!("{byte:02x}")).collect();
+        let hash = hex::encode(&Sha256::digest(args.join("\0"))[..8]);
         Some(environment.state_folder.as_ref()?.join("peermon/sticky-hosts").join(hash))
     }
 
