@@ -64,7 +64,7 @@ impl OwnGpuCache {
         }
 
         let list = match self.0.fetch(query) {
-            // An older daemon cannot tell.
+            // The daemon may be busy, and the table is useful without the name.
             Err(failure) if failure.exit == Exit::Refused => return Ok(()),
             list => list?,
         };

@@ -74,13 +74,11 @@ impl Client {
         }
     }
 
-    /// The reserved GPUs of the daemon's host, or `None` if the daemon is too old to report them.
-    pub(crate) fn reserved_gpu_mask(&mut self) -> Result<Option<u32>, ClientError> {
-        match self.send_queue_request(QueueRequest::ReservedGpus) {
-            Ok(Reply::Queue(QueueReply::ReservedGpus(gpu_mask))) => Ok(Some(gpu_mask)),
-            Ok(other) => Err(self.unexpected_reply(other)),
-            Err(error) if error.is_unsupported_request() => Ok(None),
-            Err(error) => Err(error),
+    /// The reserved GPUs of the daemon's host.
+    pub(crate) fn reserved_gpu_mask(&mut self) -> Result<u32, ClientError> {
+        match self.send_queue_request(QueueRequest::ReservedGpus)? {
+            Reply::Queue(QueueReply::ReservedGpus(gpu_mask)) => Ok(gpu_mask),
+            other => Err(self.unexpected_reply(other)),
         }
     }
 

@@ -198,14 +198,14 @@ pub(crate) fn is_gpu_selector(name: &OsStr) -> bool {
 }
 
 /// The variables that hide the reserved GPUs of this host from a job, and whether any GPU remains visible.
-/// If `reserved_mask` is given, it overrides the reservations in `local_host`, which are older.
+/// `reserved_mask` overrides the reservations in `local_host`, which are older.
 pub(crate) fn env_to_hide_reserved_gpus(
     local_host: &HostView,
-    reserved_mask: Option<u32>,
+    reserved_mask: u32,
 ) -> io::Result<(Vec<(&'static str, String)>, bool)> {
     let mut slots = Gpus::from_host_including_unusable(local_host).map(|gpus| gpus.list).unwrap_or_default();
     for gpu in &mut slots {
-        gpu.reserved = reserved_mask.map_or(gpu.reserved, |mask| mask & (1 << gpu.slot) != 0);
+        gpu.reserved = reserved_mask & (1 << gpu.slot) != 0;
     }
 
     let is_visible = |gpu: &Gpu| !gpu.reserved && gpu.unusable.is_none();

@@ -115,11 +115,11 @@ impl FactReporter {
         }
     }
 
-    /// Sends the processes that compute on GPUs. An older daemon has no use for them.
+    /// Sends the processes that compute on GPUs.
     fn submit_gpu_processes(&self, processes: Vec<GpuProcess>) {
         let result = Client::connect(&self.daemon, &self.settings.environment)
             .and_then(|mut client| client.submit_gpu_processes(processes));
-        if let Some(error) = result.err().filter(|error| !error.is_unsupported_request()) {
+        if let Err(error) = result {
             log(error);
         }
     }

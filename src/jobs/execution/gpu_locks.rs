@@ -2,7 +2,6 @@
 
 use std::io::{self, Read, Write};
 
-use crate::client::{Client, ClientError};
 use crate::model::gpu_id::GpuId;
 use crate::os::gpu_lock::{GpuLock, GpuLockKind};
 
@@ -27,11 +26,6 @@ impl LockOutcome {
         pipe.read_exact(&mut byte).ok()?;
         [Self::Locked, Self::Taken, Self::Failed].into_iter().find(|outcome| [*outcome as u8] == byte)
     }
-}
-
-/// The ids of the host's GPUs. An older daemon has none, and ignores locks.
-pub(super) fn fetch_gpu_ids(mut daemon: Client) -> Result<Vec<GpuId>, ClientError> {
-    daemon.gpu_ids().or_else(|error| if error.is_unsupported_request() { Ok(Vec::new()) } else { Err(error) })
 }
 
 /// Takes all locks or none.

@@ -10,7 +10,7 @@ use std::process::{self, Command};
 use std::time::Duration;
 use std::{env, io, thread};
 
-use super::gpu_locks::{self, LockOutcome};
+use super::gpu_locks::LockOutcome;
 use super::hold::{DaemonAddress, HoldReply};
 use super::holder::{self, JobKind, JobTerminationConfig};
 use super::{containers, shell_warnings};
@@ -198,9 +198,9 @@ pub(crate) fn exec_shell(
 }
 
 fn try_hold_reservation(ticket: &ReservationTicket) -> Result<InitialHoldResult, TakeoverError> {
-    let (client, local_host) = ticket.daemon.find_and_connect()?;
+    let (mut client, local_host) = ticket.daemon.find_and_connect()?;
     let daemon = DaemonAddress::from_client(&client)?;
-    let mut gpu_ids = if ticket.has_gpus() { gpu_locks::fetch_gpu_ids(client)? } else { Vec::new() };
+    let mut gpu_ids = if ticket.has_gpus() { client.gpu_ids()? } else { Vec::new() };
 
     let reply = daemon.hold(ticket.hold_request(), ticket.held_job(process::id()))?;
     let gpu_mask = match reply.answer {

@@ -123,11 +123,8 @@ impl LocalHost {
 
         let host = table.hosts.iter().find(|host| host.id == id && !host.collector)?;
         let mut client = Client::connect(&query.daemon, &query.settings.environment).ok()?;
-        match client.is_on_this_machine() {
-            Ok(true) => {}
-            Ok(false) => return Some(Access::Ssh("this command runs in another container or on another machine")),
-            Err(error) if error.is_unsupported_request() => return Some(Access::Ssh("its daemon is an older version")),
-            Err(_) => return None,
+        if !client.is_on_this_machine().ok()? {
+            return Some(Access::Ssh("this command runs in another container or on another machine"));
         }
 
         if let Some(reason) = self.configured_ssh_request(login, host.name.as_str()) {

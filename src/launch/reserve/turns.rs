@@ -79,7 +79,7 @@ impl ReservationRequester {
                 Ok((_, QueuePosition { has_turn: true, .. })) => break,
                 Ok(subscribed) => subscribed,
                 // The daemon refuses to queue the request, so no turn will come. The next round handles the refusal.
-                Err(error) if error.is_unsupported_request() || error.is_queue_full() => break,
+                Err(error) if error.is_queue_full() => break,
                 Err(_) => {
                     thread::sleep(self.clamp_to_wait_limit(RECONNECT_DELAY_MIN));
                     continue;
