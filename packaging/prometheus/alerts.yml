@@ -20,7 +20,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has lost contact with all other hosts"
 
-      # Older hosts publish free space only when it halves, so the forecast counts only below 50 GiB.
+      # The forecast counts only below 50 GiB, so that one large write to a roomy disk raises no alert.
       - alert: PeermonDiskFilling
         expr: >
           peermon_disk_free_bytes < 100 * 2^20

@@ -36,7 +36,6 @@ pub(crate) enum HostError {
     /// - `daemon`, `end`: the daemon does not start or answer, or does not stop.
     /// - `linger`: the daemon does not survive logout.
     /// - `log`: its log cannot be read.
-    /// - `share`: the caller found the agent too old to share a network.
     Failed { kind: String, lines: Vec<String> },
     /// The reply was missing or malformed.
     BadReply(&'static str),
@@ -215,9 +214,6 @@ impl HostError {
                     Some(hint) => return format!("the remote daemon suggests: {}", excerpt(hint, EXCERPT_CHARS_MAX)),
                     None => "check peermon net logs <destination>, then try again",
                 },
-                "share" => {
-                    "build this version of peermon for that host, or remove it with peermon net down <destination>"
-                }
                 "more" => SHELL_STARTUP_FILE_HINT,
                 "cut" => "the connection was interrupted; try again",
                 "linger" => "run ssh <destination> loginctl enable-linger, then try again",

@@ -404,11 +404,6 @@ impl DeploymentPlan<'_> {
         };
 
         match self.transport.send(&candidate.host, &request)?.agent_reply {
-            // An older peermon on the host ignores the accounts to share with, and so reports different ones.
-            Some(AgentReply::Up(status)) if status.share != self.share => Err(HostError::Failed {
-                kind: "share".to_owned(),
-                lines: vec!["the installed peermon is too old to share a network".to_owned()],
-            }),
             Some(AgentReply::Up(status)) => Ok(status),
             _ => Err(HostError::BadReply("the daemon is not responding")),
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::check::DoctorCheck;
 use super::input::{DoctorInput, RunningDaemon};
-use super::{NO_DAEMON_MESSAGE, OLD_DAEMON_MESSAGE, OLDER_VERSION_REJECT_REASON, abbreviated_list};
+use super::{NO_DAEMON_MESSAGE, OLD_DAEMON_MESSAGE, abbreviated_list};
 use crate::cli::render::doctor::Finding;
 use crate::cli::render::units::format_host_count;
 use crate::cluster::session::RejectReason;
@@ -137,30 +137,10 @@ pub(crate) fn check_mixed_versions(input: &DoctorInput) -> Finding {
         );
     }
 
-    if let Some(finding) = check_traffic_from_old_version(&running_daemon.status.rejects, &running_daemon.table.hosts) {
-        return finding;
-    }
     match &running_daemon.checkup {
         Some(checkup) => evaluate_versions_and_intervals(&running_daemon.table.hosts, &checkup.intervals),
         None => DoctorCheck::MixedVersions.skip(OLD_DAEMON_MESSAGE),
     }
-}
-
-/// Warns about incompatible traffic. The counter never resets, so the warning ends once the last sender has joined.
-fn check_traffic_from_old_version(rejects: &[RejectCount], hosts: &[HostView]) -> Option<Finding> {
-    let reject = rejects.iter().find(|reject| reject.reason == OLDER_VERSION_REJECT_REASON)?;
-    let sender = reject.last_sender?;
-    if hosts.iter().any(|host| is_alive(host) && (host.address == sender || host.addresses.contains(&sender))) {
-        return None;
-    }
-
-    Some(DoctorCheck::MixedVersions.warn(
-        format!(
-            "{} datagrams came from an older peermon (last from {sender}), which cannot join this network",
-            reject.count
-        ),
-        format!("upgrade peermon on {sender} and restart its daemon"),
-    ))
 }
 
 fn evaluate_versions_and_intervals(hosts: &[HostView], intervals: &[IntervalInUse]) -> Finding {
@@ -270,18 +250,6 @@ mod tests {
         let dead = HostView { state: HostState::Dead, ..host(2, "a") };
         assert_duplicates_finding(&[host(1, "a"), dead], CheckVerdict::Ok, "the only host");
         assert_eq!(evaluate_duplicate_hosts(true, &[host(1, "a")]).verdict, CheckVerdict::Fail);
-    }
-
-    #[test]
-    fn old_version_warning_is_omitted_for_cluster_members() {
-        let rejects = [RejectCount {
-            reason: OLDER_VERSION_REJECT_REASON.into(),
-            count: 4,
-            last_sender: Some([192, 0, 2, 2].into()),
-        }];
-        let finding = check_traffic_from_old_version(&rejects, &[host(1, "a")]).unwrap();
-        assert!(finding.message.contains("older peermon (last from 192.0.2.2)"), "{finding:?}");
-        assert_eq!(check_traffic_from_old_version(&rejects, &[host(1, "a"), host(2, "b")]), None);
     }
 
     #[test]

@@ -32,9 +32,6 @@ const NO_DAEMON_MESSAGE: &str = "no daemon answers";
 /// The reason for skipping checks that need a *checkup*, in which the daemon probes its peers on request.
 const OLD_DAEMON_MESSAGE: &str = "the daemon is older than this peermon and does not support this check";
 
-/// The reject reason for datagrams of wire version 1.
-const OLDER_VERSION_REJECT_REASON: &str = "older_version";
-
 /// Items listed in a message; the rest are only counted.
 const LISTED_ITEMS_MAX: usize = 3;
 

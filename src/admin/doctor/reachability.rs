@@ -9,7 +9,7 @@ use std::path::Path;
 
 use super::check::DoctorCheck;
 use super::input::DoctorInput;
-use super::{NO_DAEMON_MESSAGE, OLD_DAEMON_MESSAGE, OLDER_VERSION_REJECT_REASON, abbreviated_list, firewall, hosts};
+use super::{NO_DAEMON_MESSAGE, OLD_DAEMON_MESSAGE, abbreviated_list, firewall, hosts};
 use crate::cli::daemon_commands;
 use crate::cli::render::doctor::Finding;
 use crate::cli::render::units;
@@ -373,11 +373,6 @@ fn explain_silent_seed(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
         rejects.iter().find(|reject| reject.reason == unknown_key_reason).and_then(|reject| reject.last_sender);
     let address = seed.machine.parse::<SocketAddr>().ok().map(|address| address.ip());
 
-    if address.is_some()
-        && rejects.iter().any(|reject| reject.reason == OLDER_VERSION_REJECT_REASON && reject.last_sender == address)
-    {
-        return "runs an older peermon".to_owned();
-    }
     match (unknown_key_sender, address) {
         (Some(unknown_key_sender), Some(address)) if unknown_key_sender == address => {
             "does not respond (it has a different key, or none)".to_owned()

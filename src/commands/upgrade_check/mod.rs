@@ -7,7 +7,6 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::versions;
-use crate::facts::HostFlags;
 use crate::model::{HostView, RejectCount};
 use args::UpgradeCheckArgs;
 
@@ -46,14 +45,8 @@ pub fn run(args: &UpgradeCheckArgs, console: &Console) -> Result<Exit, Failure> 
         return Ok(Exit::Success);
     }
 
-    let incomplete_metrics_count = hosts.iter().filter(|host| !HostFlags::are_reported_by_host(host)).count();
-    let missing_metrics_note = if incomplete_metrics_count > 0 {
-        format!("; {incomplete_metrics_count} do not report GPUs, users or free disk space")
-    } else {
-        String::new()
-    };
     console.info(format_args!(
-        "{outdated_count} of {} hosts run an older version{missing_metrics_note}. These versions work together, so you can upgrade in any order",
+        "{outdated_count} of {} hosts run an older version. From 2.9.1 on, versions work together, so you can upgrade in any order",
         hosts.len()
     ));
     Ok(Exit::Partial)
