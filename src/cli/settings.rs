@@ -195,7 +195,7 @@ pub fn client_failure(error: &ClientError, daemon: &DaemonSelector) -> Failure {
                 Refusal::HistoryDisabled => "use another host, or change the setting and restart the daemon".to_owned(),
                 Refusal::NeedsPrivilege => "run the command with sudo".to_owned(),
                 Refusal::PrivateDaemon { owner_uid } => private_daemon_hint(owner_uid),
-                Refusal::UnsupportedRequest | Refusal::QueueFull | Refusal::Other => {
+                Refusal::UnsupportedRequest | Refusal::Other => {
                     "if peermon was upgraded, restart the daemon".to_owned()
                 }
             };

@@ -25,7 +25,6 @@ mod job_list;
 pub(crate) mod local_daemons;
 pub(crate) mod notifications;
 mod queue;
-mod refusal;
 
 use std::io;
 use std::time::Duration;
@@ -48,13 +47,14 @@ pub use crate::config::client::{DaemonLocation, DaemonSelector};
 pub use crate::config::paths::DaemonEndpoint;
 #[doc(inline)]
 pub use crate::config::values::Port;
+pub(crate) use crate::wire::client::Refusal;
 #[doc(inline)]
 pub use crate::wire::client::{DRAIN_NOT_SAVED_MESSAGE, DrainOrder, HostTable, Placement};
 pub use aliases::*;
 pub(crate) use discover::fallback_port;
 pub use discover::{Attempt, SkipReason};
 pub use gpus::FreeGpu;
-pub(crate) use refusal::Refusal;
+pub(crate) use queue::QueueError;
 
 /// Timeout for one request and its reply. A daemon normally replies within milliseconds, but can take a second on a
 /// host that is out of memory or has just resumed.
@@ -105,6 +105,19 @@ pub enum ClientError {
     /// The daemon refused the request, for the given reason.
     #[error("the daemon refused the request: {0}")]
     Refused(String),
+}
+
+impl ClientError {
+    /// Why the daemon refused the request, or `None` for any other error.
+    pub(crate) fn refusal(&self) -> Option<Refusal> {
+        let Self::Refused(reason) = self else { return None };
+        Some(Refusal::classify(reason))
+    }
+
+    /// Whether the daemon does not know the request type.
+    pub(crate) fn is_unsupported_request(&self) -> bool {
+        self.refusal() == Some(Refusal::UnsupportedRequest)
+    }
 }
 
 impl Client {

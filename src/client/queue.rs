@@ -5,7 +5,6 @@
 
 use std::sync::LazyLock;
 
-use super::refusal::QUEUE_FULL_PREFIX;
 use super::{Client, ClientError};
 use crate::model::job::{AnswerDetails, ClaimIntent, JobId, JobRequest};
 use crate::model::reservation::{
@@ -14,6 +13,16 @@ use crate::model::reservation::{
 use crate::model::{Claim, ClaimAnswer, NodeId};
 use crate::os::entropy;
 use crate::wire::client::{Reply, Request};
+
+/// Why jobs could not be registered.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum QueueError {
+    /// The user already has as many waiting jobs as the daemon accepts.
+    #[error("the daemon refused the request: too many waiting jobs (the limit is {0} per user on this host)")]
+    Full(u32),
+    #[error(transparent)]
+    Client(#[from] ClientError),
+}
 
 /// The random number by which the daemon recognises this process across its connections.
 pub(super) fn process_token() -> ProcessToken {
@@ -24,17 +33,25 @@ pub(super) fn process_token() -> ProcessToken {
 impl Client {
     /// Registers waiting jobs, oldest first, for as long as this process lives. Returns [`Client::jobs_allowed_to_claim`]. If the queue
     /// is full, some of the jobs may have been registered.
-    pub(crate) fn enqueue(&mut self, jobs: &[JobRequest]) -> Result<Vec<JobId>, ClientError> {
+    pub(crate) fn enqueue(&mut self, jobs: &[JobRequest]) -> Result<Vec<JobId>, QueueError> {
         for chunk in jobs.chunks(JOBS_PER_REQUEST_MAX) {
-            self.send_queue_update(QueueRequest::Enqueue(process_token(), chunk.to_vec()))?;
+            match self.send_queue_request(QueueRequest::Enqueue(process_token(), chunk.to_vec()))? {
+                Reply::Ack => {}
+                other => return Err(self.registration_error(other)),
+            }
         }
-        self.jobs_allowed_to_claim()
+        Ok(self.jobs_allowed_to_claim()?)
     }
 
     /// Withdraws this process's registration of the jobs.
     pub(crate) fn dequeue(&mut self, ids: &[JobId]) -> Result<(), ClientError> {
-        ids.chunks(JOBS_PER_REQUEST_MAX)
-            .try_for_each(|chunk| self.send_queue_update(QueueRequest::Dequeue(process_token(), chunk.to_vec())))
+        for chunk in ids.chunks(JOBS_PER_REQUEST_MAX) {
+            match self.send_queue_request(QueueRequest::Dequeue(process_token(), chunk.to_vec()))? {
+                Reply::Ack => {}
+                other => return Err(self.unexpected_reply(other)),
+            }
+        }
+        Ok(())
     }
 
     /// This process's jobs that may ask hosts for a reservation, oldest first.
@@ -46,10 +63,10 @@ impl Client {
     }
 
     /// Registers one job if necessary, and reports why it waits.
-    pub(crate) fn report_waiting(&mut self, job: JobRequest, status: WaitStatus) -> Result<QueuePosition, ClientError> {
+    pub(crate) fn report_waiting(&mut self, job: JobRequest, status: WaitStatus) -> Result<QueuePosition, QueueError> {
         match self.send_queue_request(QueueRequest::Wait(process_token(), job, status))? {
             Reply::Queue(QueueReply::Position(position)) => Ok(position),
-            other => Err(self.unexpected_reply(other)),
+            other => Err(self.registration_error(other)),
         }
     }
 
@@ -67,13 +84,6 @@ impl Client {
         }
     }
 
-    fn send_queue_update(&mut self, request: QueueRequest) -> Result<(), ClientError> {
-        match self.send_queue_request(request)? {
-            Reply::Ack => Ok(()),
-            other => Err(self.unexpected_reply(other)),
-        }
-    }
-
     /// The reserved GPUs of the daemon's host.
     pub(crate) fn reserved_gpu_mask(&mut self) -> Result<u32, ClientError> {
         match self.send_queue_request(QueueRequest::ReservedGpus)? {
@@ -83,11 +93,13 @@ impl Client {
     }
 
     fn send_queue_request(&mut self, request: QueueRequest) -> Result<Reply, ClientError> {
-        match self.exchange(&Request::Queue(request))? {
-            Reply::Queue(QueueReply::Full(limit)) => {
-                Err(ClientError::Refused(format!("{QUEUE_FULL_PREFIX} (the limit is {limit} per user on this host)")))
-            }
-            reply => Ok(reply),
+        self.exchange(&Request::Queue(request))
+    }
+
+    fn registration_error(&self, reply: Reply) -> QueueError {
+        match reply {
+            Reply::Queue(QueueReply::Full(limit)) => QueueError::Full(limit),
+            other => self.unexpected_reply(other).into(),
         }
     }
 }

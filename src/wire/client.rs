@@ -13,6 +13,9 @@ use crate::model::{
 use serde::{Deserialize, Serialize};
 
 use super::limits::{CLIENT_PROTOCOL_VERSION, PLACEMENTS_MAX, REFUSAL_REASON_LEN_MAX, REPLY_LEN_MAX, REQUEST_LEN_MAX};
+pub use super::refusal::DRAIN_NOT_SAVED_MESSAGE;
+use super::refusal::UNKNOWN_FRAME_PREFIX;
+pub(crate) use super::refusal::{HISTORY_DISABLED_MESSAGE, NEEDS_PRIVILEGE_MESSAGE, PRIVATE_DAEMON_PREFIX, Refusal};
 pub use super::table::{EncodedRow, TimeAdjustedRow};
 use super::{claim, hold, job_list, queue, table};
 use crate::model::cbor::check_unique;
@@ -164,10 +167,6 @@ pub enum Reply {
     Refused(String),
 }
 
-/// If the refusal of a drain request starts with this text, the change took effect but could not be saved, and a
-/// restart will undo it. Released clients match the text, so it is part of the protocol.
-pub const DRAIN_NOT_SAVED_MESSAGE: &str = "it is so until the daemon ends, and not remembered";
-
 /// An error while decoding a request or reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
@@ -178,7 +177,7 @@ pub enum FrameError {
     #[error("unsupported client protocol version {0} (expected {CLIENT_PROTOCOL_VERSION})")]
     Version(u64),
     /// A kind of request or reply that this version does not know.
-    #[error("unknown frame type {0} from a newer version")]
+    #[error("{UNKNOWN_FRAME_PREFIX}{0} from a newer version")]
     UnknownKind(u64),
     /// The body is not canonical CBOR of the expected shape, or has trailing bytes.
     #[error("malformed frame")]

@@ -19,6 +19,7 @@ pub mod notice;
 mod proptests;
 mod queue;
 mod record;
+mod refusal;
 #[cfg(test)]
 pub(crate) mod samples;
 mod split;

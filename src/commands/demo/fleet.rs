@@ -265,7 +265,7 @@ impl DemoFleet {
             host_ids.push(member.connect().and_then(hold_job_reservations).ok());
         }
         if let Some(member) = self.first_running_daemon() {
-            let _ = member.connect().and_then(|mut client| jobs::queue_waiting_jobs(&mut client, &host_ids));
+            let _ = member.connect().map(|mut client| jobs::queue_waiting_jobs(&mut client, &host_ids));
         }
     }
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::LazyLock;
 
-use crate::client::{Client, ClientError};
+use crate::client::{Client, ClientError, QueueError};
 use crate::model::job::{ClaimIntent, HeldJob, JobId, JobRequest, Resources, WaitReason};
 use crate::model::reservation::{HoldReservationRequest, RequestId, WaitStatus};
 use crate::model::{Claim, NodeId, SeededRng};
@@ -131,7 +131,7 @@ pub(super) fn hold_running_jobs(client: &mut Client, host: usize, host_count: us
 }
 
 /// Renews the waiting jobs and their claims. `host_ids` has the id of each host that is up, by its number.
-pub(super) fn queue_waiting_jobs(client: &mut Client, host_ids: &[Option<NodeId>]) -> Result<(), ClientError> {
+pub(super) fn queue_waiting_jobs(client: &mut Client, host_ids: &[Option<NodeId>]) -> Result<(), QueueError> {
     for (job, number) in JOBS.iter().zip(1..).filter(|(job, _)| job.activity == JobActivity::Waiting) {
         let (host, gpus) = &job.gpus_by_host[0];
         let request = job.request(number, host_ids.len());

@@ -35,8 +35,8 @@ use crate::os::process::identity::machine_identity;
 use crate::scheduler::placement::burst;
 use crate::scheduler::placement::pending::{ClientProcess, PendingJobs, PlacedJobs, UserId};
 use crate::wire::client::{
-    DRAIN_NOT_SAVED_MESSAGE, DrainOrder, FrameError, HostTable, Placement, Reply, Request, decode_request,
-    encode_reply, encode_table,
+    DRAIN_NOT_SAVED_MESSAGE, DrainOrder, FrameError, HISTORY_DISABLED_MESSAGE, HostTable, NEEDS_PRIVILEGE_MESSAGE,
+    PRIVATE_DAEMON_PREFIX, Placement, Reply, Request, decode_request, encode_reply, encode_table,
 };
 use crate::wire::legacy;
 
@@ -206,7 +206,7 @@ impl RequestHandler {
     fn read_history(&self, read: impl FnOnce(&History) -> Reply) -> Reply {
         match &self.history {
             Some(store) => read(store.history()),
-            None => Reply::Refused("history is disabled ([history] hours = 0)".to_owned()),
+            None => Reply::Refused(HISTORY_DISABLED_MESSAGE.to_owned()),
         }
     }
 
@@ -217,13 +217,15 @@ impl RequestHandler {
     }
 
     pub fn unauthorized_reply(&self, user: UserId) -> SharedReply {
-        let owner_suffix =
-            self.info.private_daemon_owner.map_or_else(String::new, |UserId(uid)| format!(" of user {uid}"));
+        let daemon = match self.info.private_daemon_owner {
+            Some(UserId(owner)) => format!("{PRIVATE_DAEMON_PREFIX}{owner}"),
+            None => "the private daemon".to_owned(),
+        };
         let user_label = match user {
             UserId::UNKNOWN => "an unidentified user".to_owned(),
             UserId(uid) => format!("user {uid}"),
         };
-        encode_reply(&Reply::Refused(format!("the private daemon{owner_suffix} does not serve {user_label}"))).into()
+        encode_reply(&Reply::Refused(format!("{daemon} does not serve {user_label}"))).into()
     }
 
     pub fn malformed_request_reply(error: FrameError) -> SharedReply {
@@ -417,9 +419,7 @@ impl RequestHandler {
     /// Drains or undrains this host. Requires the Unix socket, where the client's identity is reliable.
     fn drain(&self, client: ClientProcess, is_admin: bool, order: Option<DrainOrder>) -> Reply {
         if !is_admin && (![self.info.daemon_user, UserId(0)].contains(&client.user) || !client.is_on_unix_socket()) {
-            return Reply::Refused(
-                "only root, the daemon's own user and group peermon-admin may drain or undrain this host".to_owned(),
-            );
+            return Reply::Refused(NEEDS_PRIVILEGE_MESSAGE.to_owned());
         }
 
         // The change takes effect even if it cannot be saved.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::runner_log::RunnerLog;
 use super::submission::SavedDaemonSelector;
 use crate::client::notifications::Subscription;
-use crate::client::{Client, ClientError};
+use crate::client::{Client, QueueError};
 use crate::config::Environment;
 use crate::model::job::{JobId, JobRequest};
 use crate::os::clock;
@@ -42,7 +42,7 @@ impl DaemonRegistration {
             let client = Client::connect(&daemon, environment);
             log.check(
                 "register the jobs with the daemon",
-                client.and_then(|mut client| self.send_changes(&mut client, jobs, request)),
+                client.map_err(QueueError::from).and_then(|mut client| self.send_changes(&mut client, jobs, request)),
             )
         });
         self.is_stale = answer.is_none();
@@ -59,7 +59,7 @@ impl DaemonRegistration {
         client: &mut Client,
         jobs: &[(JobId, u64)],
         request: impl Fn(JobId) -> JobRequest,
-    ) -> Result<Vec<JobId>, ClientError> {
+    ) -> Result<Vec<JobId>, QueueError> {
         let shapes: BTreeMap<_, _> = jobs.iter().copied().collect();
         let removed_ids: Vec<JobId> = self.shapes.keys().filter(|id| !shapes.contains_key(id)).copied().collect();
         if !removed_ids.is_empty() {
@@ -70,7 +70,7 @@ impl DaemonRegistration {
         let requests: Vec<JobRequest> =
             changed_jobs.map(|(id, shape)| JobRequest { shape: *shape, ..request(*id) }).collect();
         self.shapes = shapes;
-        if requests.is_empty() { client.jobs_allowed_to_claim() } else { client.enqueue(&requests) }
+        if requests.is_empty() { Ok(client.jobs_allowed_to_claim()?) } else { client.enqueue(&requests) }
     }
 }
 

@@ -27,8 +27,9 @@ use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::{HostQuery, HostTableReply};
 use crate::cli::host_table::is_lone_collector;
+use crate::cli::settings::client_failure;
 use crate::client::notifications::Subscription;
-use crate::client::{Client, ClientError, HostTable};
+use crate::client::{Client, ClientError, HostTable, QueueError, Refusal};
 use crate::config::values::WaitTime;
 use crate::facts::GpuRequest;
 use crate::model::job::{JobId, JobRequest, Resources, WaitReason};
@@ -360,9 +361,9 @@ impl ReservationRequester {
             let mut daemon = DaemonConnection::new(client);
             match self.enqueue_and_check_turn(&mut daemon.client) {
                 Ok(true) => return Ok((daemon, table)),
-                Err(error) if error.is_queue_full() => return Err(turns::queue_full_error(&error)),
-                Err(error) if error.is_unsupported_request() => {
-                    return Err(Failure::new(Exit::Refused, error, "upgrade and restart this host's daemon"));
+                Err(error @ QueueError::Full(_)) => return Err(turns::queue_full_error(&error)),
+                Err(QueueError::Client(error)) if error.refusal() == Some(Refusal::UnsupportedRequest) => {
+                    return Err(client_failure(&error, &query.daemon));
                 }
                 Ok(false) => self.release_keeping_queue_position(&mut daemon, |_| true),
                 // The daemon is restarting or overloaded, which sleeping outlasts.

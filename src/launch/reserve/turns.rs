@@ -11,7 +11,7 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::client::notifications::Subscription;
-use crate::client::{Client, ClientError};
+use crate::client::{Client, QueueError};
 use crate::model::job::{INTERACTIVE_HEAD_START_MICROS, JobRequest, WaitReason};
 use crate::model::reservation::{QueuePosition, WaitStatus};
 use crate::os::clock;
@@ -51,7 +51,7 @@ impl ReservationRequester {
     }
 
     /// Registers the request if it has to queue. Returns whether it may ask hosts now.
-    pub(super) fn enqueue_and_check_turn(&mut self, client: &mut Client) -> Result<bool, ClientError> {
+    pub(super) fn enqueue_and_check_turn(&mut self, client: &mut Client) -> Result<bool, QueueError> {
         // A job that needs no reservation queues only once it has had to wait.
         let must_queue = self.needs_reservation() || self.purpose == ReservationPurpose::Job && self.has_waited;
         // A request whose time is up skips the queue for one last round. Otherwise a short `--wait` could fail where
@@ -79,7 +79,7 @@ impl ReservationRequester {
                 Ok((_, QueuePosition { has_turn: true, .. })) => break,
                 Ok(subscribed) => subscribed,
                 // The daemon refuses to queue the request, so no turn will come. The next round handles the refusal.
-                Err(error) if error.is_queue_full() => break,
+                Err(QueueError::Full(_)) => break,
                 Err(_) => {
                     thread::sleep(self.clamp_to_wait_limit(RECONNECT_DELAY_MIN));
                     continue;
@@ -119,8 +119,12 @@ impl ReservationRequester {
     /// Tells the daemon at once if a registered request has a new reason to wait, because the next round may be seconds
     /// away. After an error, `daemon` is unusable, and the next round reports the reason.
     pub(super) fn update_wait_reason(&mut self, daemon: &mut DaemonConnection, reason: WaitReason) {
-        if self.wait_reason.replace(reason) != Some(reason) && self.is_registered && daemon.error.is_none() {
-            daemon.error = self.report_waiting(&mut daemon.client).err();
+        if self.wait_reason.replace(reason) != Some(reason)
+            && self.is_registered
+            && daemon.error.is_none()
+            && let Err(QueueError::Client(error)) = self.report_waiting(&mut daemon.client)
+        {
+            daemon.error = Some(error);
         }
     }
 
@@ -132,21 +136,21 @@ impl ReservationRequester {
             // A detached job stays queued after this, because the process that manages it has registered it too. Report
             // it as `Starting` first, so that it does not use up a turn.
             self.wait_reason = is_starting.then_some(WaitReason::Starting);
-            let _ = self.report_waiting(&mut client).and_then(|_| client.dequeue(&[self.job.id]));
+            let _ = self.report_waiting(&mut client).and_then(|_| Ok(client.dequeue(&[self.job.id])?));
         }
         self.is_registered = false;
         self.wait_reason = None;
     }
 
     /// Subscribes first, so that no change after the returned position is missed.
-    fn subscribe_to_queue_updates(&mut self, query: &HostQuery) -> Result<(Subscription, QueuePosition), ClientError> {
+    fn subscribe_to_queue_updates(&mut self, query: &HostQuery) -> Result<(Subscription, QueuePosition), QueueError> {
         let subscription = Subscription::subscribe_to_queue(&query.daemon, &query.settings.environment)?;
         let position = self.report_waiting(&mut Client::connect(&query.daemon, &query.settings.environment)?)?;
         Ok((subscription, position))
     }
 
     /// Registers the request in the daemon's queue, or updates its status there.
-    fn report_waiting(&mut self, client: &mut Client) -> Result<QueuePosition, ClientError> {
+    fn report_waiting(&mut self, client: &mut Client) -> Result<QueuePosition, QueueError> {
         let now = clock::now();
         let waited_seconds = u32::try_from(now.since(self.started).as_secs()).unwrap_or(u32::MAX);
         let job = JobRequest { age_seconds: self.job.age_seconds.saturating_add(waited_seconds), ..self.job.clone() };
@@ -171,6 +175,6 @@ impl ReservationRequester {
     }
 }
 
-pub(super) fn queue_full_error(error: &ClientError) -> Failure {
+pub(super) fn queue_full_error(error: &QueueError) -> Failure {
     Failure::new(Exit::Refused, error, "let some of them start, or remove some with 'peermon cancel'")
 }
