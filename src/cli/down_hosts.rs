@@ -11,7 +11,7 @@ use std::net::Ipv4Addr;
 use super::host_query::HostQuery;
 use super::settings::LoadedSettings;
 use crate::client::{Client, ClientError, DaemonSelector, HostTable};
-use crate::model::{HistoryPeriod, HistoryQuery, HostHistory, HostName, HostState, HostView, LabEvent, NodeId};
+use crate::model::{HistoryQuery, HostHistory, HostName, HostState, HostView, LabEvent, NodeId};
 
 /// `table`, followed by the expired hosts.
 pub(crate) fn with_expired_hosts(
@@ -49,8 +49,7 @@ pub(crate) fn fetch_expired_hosts(settings: &LoadedSettings, daemon: &DaemonSele
 
 /// A row for each host that the history records as down.
 ///
-/// A host that was sampled within the last day keeps its last readings, if the daemon has them. Without them, its age
-/// is that of its last event. A host whose last sample is older has only a name, a state and that sample's age.
+/// Its age is that of its last sample. Within a day of that, it keeps its last readings if the daemon has them.
 pub(crate) fn request_expired_hosts(client: &mut Client) -> Result<Vec<HostView>, ClientError> {
     // `Then(0)` asks for the present state, which includes the hosts that went down in the last four days.
     let mut history = client.history(&HistoryQuery::Then(0))?;
@@ -65,30 +64,22 @@ pub(crate) fn request_expired_hosts(client: &mut Client) -> Result<Vec<HostView>
 
     let mut hosts = Vec::new();
     for host in &history.hosts {
-        let sample_age_seconds = host.recent.ended_seconds;
-        if sample_age_seconds > HistoryPeriod::DAY_SECONDS {
-            hosts.push(row_without_readings(host, sample_age_seconds, None));
-            continue;
-        }
-
         let last_event = events.iter().rfind(|event| event.name == host.name);
-        // A host without an event is taken to have been down for as long as events are known, which is at most a day.
-        let recorded_seconds = history.since_seconds.min(HistoryPeriod::DAY_SECONDS);
-        let age_seconds = last_event.map_or(recorded_seconds, |event| event.ago_seconds);
-        hosts.push(with_last_readings(row_without_readings(host, age_seconds, last_event), &last_rows));
+        let row = row_without_readings(host, last_event);
+        hosts.push(if row.is_long_gone() { row } else { with_last_readings(row, &last_rows) });
     }
     Ok(hosts)
 }
 
 /// A row made from the history alone. Its only label is `seat`, the host's place in a room, which the history stores as
 /// the reason of the event with which the host went down.
-fn row_without_readings(host: &HostHistory, age_seconds: u64, last_event: Option<&LabEvent>) -> HostView {
+fn row_without_readings(host: &HostHistory, last_event: Option<&LabEvent>) -> HostView {
     HostView {
         // History replies have no ids, but a selection needs one that is stable.
         id: NodeId::from_u64(BuildHasherDefault::<DefaultHasher>::default().hash_one(host.name.as_str())),
         addresses: Vec::new(),
         state: if host.state == "left" { HostState::Left } else { HostState::Dead },
-        age_hundredths: age_seconds.saturating_mul(100),
+        age_hundredths: host.recent.ended_seconds.saturating_mul(100),
         labels: last_event
             .iter()
             .filter(|event| event.reason.starts_with("seat="))

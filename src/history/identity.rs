@@ -1,11 +1,13 @@
 //! Keeps a host's history with its name when its address changes.
 //!
 //! History is stored under the host's id, which is derived from its address. When a known name appears with another id,
-//! its history moves there. An unknown name with a known id is a renamed host.
+//! its history moves there. An unknown name with a known id is a renamed host, unless the id's host had crashed and
+//! more than the domain differs. It is then a new host, and the old history moves to a spare id.
 
 use std::collections::BTreeMap;
 
 use super::History;
+use super::event::EventKind;
 use crate::model::{HostName, HostView, NodeId};
 
 impl History {
@@ -14,13 +16,25 @@ impl History {
     }
 
     /// The id under which this history stores the host that a peer or a file knows by `id` and `name`. An unknown name
-    /// keeps `id`.
+    /// keeps `id`, unless it is a new host.
     pub(super) fn stored_id(&self, id: NodeId, name: &HostName) -> NodeId {
         if self.is_stored_under(id, name) {
             return id;
         }
         let namesakes = self.logs.iter().filter(|(_, log)| log.name == *name).map(|(id, _)| *id);
-        namesakes.max_by_key(|id| self.last_step_of(*id)).unwrap_or(id)
+        match namesakes.max_by_key(|id| self.last_step_of(*id)) {
+            Some(known_id) => known_id,
+            None if self.replaces_crashed_host(id, name) => self.unused_id_after(id),
+            None => id,
+        }
+    }
+
+    /// Whether `id` holds the history of a host that is dead, and whose name differs from `name` before the domain.
+    fn replaces_crashed_host(&self, id: NodeId, name: &HostName) -> bool {
+        let Some(log) = self.logs.get(&id) else { return false };
+        let last_change = log.events().into_iter().rfind(|event| event.state().is_some());
+        last_change.is_some_and(|event| event.kind == EventKind::Dead)
+            && !log.name.short().eq_ignore_ascii_case(name.short())
     }
 
     /// The step of the host's latest sample. A host that has been down for a day gets `None`, which sorts first.
@@ -47,7 +61,11 @@ impl History {
         // then stays where it is.
         ids.retain(|_, id| !self.hosts.get(id).is_some_and(|ring| ring.is_tracked && ring.last_step == self.step));
         for host in newcomers {
-            let Some(old_id) = ids.remove(&host.name) else { continue };
+            let old_id = ids.remove(&host.name);
+            if old_id.is_none() && !self.replaces_crashed_host(host.id, &host.name) {
+                continue;
+            }
+
             // The new id may hold another host's history. If hosts A and B swap addresses, B's history first moves to a
             // spare id, so that A's can take its place. B's own turn then finds it there by name.
             if let Some(former_owner) = self.logs.get(&host.id) {
@@ -57,7 +75,11 @@ impl History {
                 }
                 self.move_host(host.id, spare_id);
             }
-            self.move_host(old_id, host.id);
+            match old_id {
+                Some(old_id) => self.move_host(old_id, host.id),
+                // Ask for a snapshot. A journal might list the new host before the crash, and so replay as a rename.
+                None => self.oldest_unsaved_event = Some(0),
+            }
         }
     }
 

@@ -56,11 +56,10 @@ impl History {
                 // `Then` asks for all hosts as they were `age_seconds` ago. A query for the present also lists the
                 // hosts that have been down for days.
                 let step = self.step_at_age(now, (*age_seconds).into());
-                let ended_seconds = self.age_of_step(now, step);
                 if step >= self.day_start() {
-                    reply.hosts = self.snapshot_at(step, ended_seconds);
+                    reply.hosts = self.snapshot_at(now, step);
                 } else if u64::from(*age_seconds) <= reply.since_seconds {
-                    reply.hosts = self.archived_snapshot_at(step, ended_seconds);
+                    reply.hosts = self.archived_snapshot_at(step, self.age_of_step(now, step));
                 }
                 if step == self.step {
                     reply.hosts.extend(self.long_gone_hosts(now));
@@ -196,8 +195,9 @@ impl History {
         }
     }
 
-    /// All hosts known at `step`, which is within the last day.
-    fn snapshot_at(&self, step: u64, ended_seconds: u64) -> Vec<HostHistory> {
+    /// All hosts known at `step`, which is within the last day. In the present, a host that is down is dated by its
+    /// last sample.
+    fn snapshot_at(&self, now: Timestamp, step: u64) -> Vec<HostHistory> {
         let latest_ids = self.latest_ids();
         let mut hosts = Vec::new();
         for (id, ring) in &self.hosts {
@@ -214,7 +214,9 @@ impl History {
                 continue;
             };
             let figures = ring.values_at_step(step, self.step, self.aggregate_count);
-            hosts.push(snapshot_row(log, state, ended_seconds, figures));
+            let is_down_now = step == self.step && matches!(state, "suspected" | "left" | "dead");
+            let dated_step = if is_down_now { ring.last_step } else { step };
+            hosts.push(snapshot_row(log, state, self.age_of_step(now, dated_step), figures));
         }
         hosts
     }

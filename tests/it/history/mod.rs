@@ -1,6 +1,7 @@
 //! A month of history, recorded in virtual time.
 
 mod commands;
+mod identity;
 mod retention;
 
 use std::ops::Range;
