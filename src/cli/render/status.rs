@@ -183,7 +183,7 @@ fn network_rows(status: &DaemonStatus, key_setup: &KeySetupCommands) -> Vec<Vec<
 
 fn format_state_counts(counts: StateCounts) -> String {
     let StateCounts { fresh, late, suspect, left, dead } = counts;
-    format!("{fresh} up, {late} late, {suspect} suspect, {left} left, {dead} dead")
+    format!("{fresh} fresh, {late} late, {suspect} suspect, {left} left, {dead} dead")
 }
 
 fn describe_last_contact(status: &DaemonStatus) -> String {

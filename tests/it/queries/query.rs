@@ -378,7 +378,7 @@ fn status_shows_counters_and_problems() {
         "network     default, OPEN: anyone who can reach UDP port 1288 can join, read metrics and send false ones. To secure it:\n",
         "              kill -HUP 4242    reload the daemon; repeat on every host\n",
         "address     10.0.0.1, UDP ports 1288 and 1289; reports every 20 s\n",
-        "hosts       9 up, 1 late, 0 suspect, 2 left, 3 dead\n",
+        "hosts       9 fresh, 1 late, 0 suspect, 2 left, 3 dead\n",
         "last heard  1.2 s ago\n",
         "received    12345 datagrams, 5.0 MiB\n",
         "sent        23456 datagrams, 6.0 MiB\n",
