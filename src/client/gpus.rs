@@ -1,6 +1,6 @@
 //! The public view of a host's free GPUs.
 
-use crate::facts::{GpuState, Gpus};
+use crate::facts::{GpuState, Gpus, unavailable_reason};
 use crate::model::HostView;
 
 /// A GPU or MIG instance that is idle, and neither reserved nor set aside for a waiting job.
@@ -17,10 +17,10 @@ impl HostView {
     /// Returns the GPUs that were free at the host's last report. This reserves nothing.
     ///
     /// Returns `None` if their state is unknown, for example because the driver hangs. A host that is not
-    /// [available](Self::is_available) has no free GPUs.
+    /// [available](Self::is_available), or is thrashing, has no free GPUs.
     #[must_use]
     pub fn free_gpus(&self) -> Option<Vec<FreeGpu>> {
-        if !self.is_available() {
+        if unavailable_reason(self).is_some() {
             return Some(Vec::new());
         }
 

@@ -9,6 +9,7 @@
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
 use super::fields::{Field, Unit, Value, text};
+use super::problems::Severity;
 use crate::model::{HostState, HostView, NodeId};
 
 /// The worst result. Layout: level (1 byte), reason.
@@ -41,17 +42,9 @@ pub(super) const WORST_CHECK_RESULT_FACT: Fact = Fact::optional(
         Field::new("check", "CHECK", "message of the worst health check; empty if all pass", Unit::Text, |host| {
             text(HealthCheckResult::from_host(host).map(|result| result.reason).unwrap_or_default())
         }),
-        Field::new(
-            "failing",
-            "FAILING",
-            "whether a health check is failing (warnings do not count)",
-            Unit::Flag,
-            |host| {
-                Value::Flag(
-                    HealthCheckResult::from_host(host).is_some_and(|result| result.level != HealthCheckLevel::Warning),
-                )
-            },
-        ),
+        Field::new("failing", "FAILING", "whether a health check or a GPU is failing", Unit::Flag, |host| {
+            Value::Flag(Severity::worst_on_host(host) == Some(Severity::Failing))
+        }),
     ],
     |bytes| read(bytes).is_some(),
     |published, current| published.metadata_facts.get(FACT_NUMBER) != current.metadata_facts.get(FACT_NUMBER),

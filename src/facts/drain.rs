@@ -164,6 +164,16 @@ impl Drain {
         self.author != HEALTH_DRAIN_AUTHOR && !self.author.contains('/')
     }
 
+    /// Removes the author from the drain of `host`, if that is a user.
+    pub fn anonymize(host: &mut HostView) {
+        let Some(drain) = from_host(host).filter(Self::is_manual) else { return };
+        let mut facts = HostFacts::default();
+        Self { author: String::new(), ..drain }.add_to_facts(&mut facts);
+        for (number, bytes) in facts.metadata_facts.iter() {
+            host.further.put(number, bytes);
+        }
+    }
+
     /// Seconds since `host` was drained.
     #[must_use]
     pub fn seconds_since_drained(&self, host: &HostView) -> Option<u64> {

@@ -9,6 +9,7 @@
 //! decodes the result into a `HostView`.
 
 mod activity;
+mod availability;
 mod body;
 mod checks;
 mod consumers;
@@ -44,6 +45,7 @@ mod varint;
 mod view;
 
 pub use activity::Activity;
+pub use availability::unavailable_reason;
 pub use body::{HostFacts, Load};
 pub use checks::{
     HealthCheckLevel, HealthCheckResult, add_warnings, ignore_missing_sshd, lacks_sshd, mark_sshd_missing,

@@ -58,7 +58,16 @@ pub struct Pressure {
     pub io: u8,
 }
 
+/// The memory stall percentage (PSI `full` over 10 s) at which a host is thrashing.
+const THRASHING_PERCENT_MIN: u8 = 20;
+
 impl Pressure {
+    /// Whether the host is so short of memory that another job would slow all of them.
+    #[must_use]
+    pub fn is_thrashing(self) -> bool {
+        self.memory >= THRASHING_PERCENT_MIN
+    }
+
     /// The values that `host` reports, or `None` if its kernel lacks PSI.
     #[must_use]
     pub fn from_host(host: &HostView) -> Option<Self> {

@@ -150,6 +150,11 @@ impl UserPresence {
         host.further.get(USER_NAMES_FACT_NUMBER).and_then(read_names).unwrap_or_default()
     }
 
+    /// Removes the names of the logged-in users from `host`.
+    pub fn anonymize(host: &mut HostView) {
+        host.further.remove(USER_NAMES_FACT_NUMBER);
+    }
+
     /// Adds the value to this host's facts if any user is present.
     pub fn add_to_facts(self, facts: &mut HostFacts, user_names: &[String]) {
         let users = u8::try_from(self.users).unwrap_or(u8::MAX).min(USERS_MAX);

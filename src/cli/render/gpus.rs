@@ -4,12 +4,15 @@ use serde::Serialize;
 
 use super::table::{Alignment, Cell, Emphasis, format_nonempty_columns};
 use super::{ColourStyle, units};
-use crate::facts::{DriverFault, Gpu, GpuState, GpuUnusableReason, GpuVendor, Gpus, drain_of, is_isolated};
+use crate::facts::{DriverFault, Gpu, GpuState, GpuUnusableReason, GpuVendor, Gpus, unavailable_reason};
 use crate::model::{HostState, HostView};
 
 /// The headings of [`GpuRow::cells`].
 pub const HEADINGS: [&str; 11] =
     ["HOST", "GPU", "MODEL", "MEMORY", "UTIL", "TEMP", "STATE", "FOR", "USER", "WAITING", "NOTE"];
+
+/// The state that tables show for a GPU that is set aside.
+pub const SET_ASIDE_LABEL: &str = "set aside";
 
 /// Raised when a name or a meaning in the JSON changes.
 const JSON_SCHEMA_VERSION: u32 = 1;
@@ -47,7 +50,7 @@ pub struct GpuRow {
     pub set_aside: bool,
     /// How long it has been in that state.
     pub state_seconds: Option<u64>,
-    /// Its users, if the host shares names. Clear this before showing rows to anyone who may not see presence.
+    /// Its users, if the host shares names.
     pub user_names: Vec<String>,
     /// The number of requests queued at the host.
     pub host_waiting: Option<u32>,
@@ -72,18 +75,6 @@ pub fn rows_for_matching_gpus(host: &HostView, predicate: impl Fn(&Gpu) -> bool)
     let listed_gpus =
         list.into_iter().filter(|gpu| gpu.unusable != Some(GpuUnusableReason::Integrated) && predicate(gpu));
     listed_gpus.map(|gpu| GpuRow::new(host, fault, gpu)).collect()
-}
-
-fn unavailable_reason(host: &HostView) -> Option<&'static str> {
-    if host.state == HostState::Suspect {
-        Some("host not responding")
-    } else if host.not_offered && drain_of(host).is_some() {
-        Some("host drained")
-    } else if host.not_offered && is_isolated(host) {
-        Some("host isolated")
-    } else {
-        (host.not_offered || host.collector).then_some("host accepts no work")
-    }
 }
 
 impl GpuRow {
@@ -124,7 +115,7 @@ impl GpuRow {
     /// The state as tables show it.
     #[must_use]
     pub fn state_label(&self) -> &'static str {
-        if self.set_aside { "set aside" } else { self.state.as_str() }
+        if self.set_aside { SET_ASIDE_LABEL } else { self.state.as_str() }
     }
 
     /// The printable ASCII text under each of [`HEADINGS`]: `-` if unknown, empty if there is nothing to show.

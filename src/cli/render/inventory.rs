@@ -78,12 +78,11 @@ fn mark_ansible_unsafe(value: Value) -> Value {
 
 fn groups_of(host: &HostView) -> Vec<String> {
     let mut groups = vec![format!("state_{}", host.state.as_str())];
-    let gpus = Gpus::from_host(host).filter(|gpus| !gpus.list.is_empty());
     let memberships = [
         ("offered", host.is_available()),
         ("drained", drain_of(host).is_some()),
-        ("gpu", gpus.is_some()),
-        ("gpu_free", gpus.and_then(|gpus| gpus.free_count()).is_some_and(|free| free > 0)),
+        ("gpu", Gpus::from_host(host).is_some_and(|gpus| !gpus.list.is_empty())),
+        ("gpu_free", Gpus::free_on(host).is_some_and(|free| free > 0)),
     ];
 
     groups.extend(memberships.into_iter().filter(|(_, is_member)| *is_member).map(|(name, _)| name.to_owned()));

@@ -265,7 +265,7 @@ fn format_gpu_counts(host: &HostView) -> String {
         }
         Some(Gpus { trouble: Some(fault), .. }) => fault.as_str().to_owned(),
         Some(gpus) => {
-            let free = gpus.free_count().map_or("?".to_owned(), |free| free.to_string());
+            let free = Gpus::free_on(host).map_or("?".to_owned(), |free| free.to_string());
             format!("{free}/{}", gpus.list.len())
         }
     }

@@ -12,10 +12,12 @@ use super::gpu_bars::GpuBars;
 use super::listing::{Listing, Row, SortKey, View};
 use super::theme::{BOLD, FAINT, GREEN, LOAD_COLOUR, Theme, YELLOW, usage_colour};
 use crate::cli::render::fold::CommonDomain;
-use crate::cli::render::{host_details, units};
+use crate::cli::render::{gpus, host_details, units};
 use crate::cli::search;
 use crate::cli::trends::TREND_POINTS;
-use crate::facts::{Gpus, Problem, QueueState, Severity, UserPresence, disk_used, drain_of};
+use crate::facts::{
+    GpuState, Gpus, Problem, QueueState, Severity, UserPresence, disk_used, drain_of, unavailable_reason,
+};
 use crate::model::{HostState, HostView, Timestamp};
 
 /// The columns of the host view, from left to right.
@@ -208,14 +210,14 @@ pub(super) fn format_totals(listing: &Listing, indices: &[usize]) -> String {
         }
     }
 
-    let available = hosts.filter(|host| host.is_available());
+    let available = hosts.clone().filter(|host| unavailable_reason(host).is_none());
     let cores = available.clone().filter_map(QueueState::unclaimed_core_hundredths).sum::<u64>() / 100;
-    let memory: u64 = available.clone().filter_map(QueueState::unclaimed_memory_mib).map(u64::from).sum();
-    let (free, set_aside, total) =
-        available.filter_map(Gpus::from_host).fold((0, 0, 0), |(free, set_aside, total), gpus| {
-            (free + gpus.free_count().unwrap_or(0), set_aside + gpus.set_aside_count(), total + gpus.list.len())
-        });
+    let memory: u64 = available.filter_map(QueueState::unclaimed_memory_mib).map(u64::from).sum();
 
+    let working_gpus: Vec<_> = hosts.flat_map(gpus::rows).filter(|gpu| gpu.state != GpuState::Failed).collect();
+    let total = working_gpus.len();
+    let free = working_gpus.iter().filter(|gpu| gpu.state == GpuState::Free).count();
+    let set_aside = working_gpus.iter().filter(|gpu| gpu.set_aside).count();
     let gpus = match (total, set_aside) {
         (0, _) => String::new(),
         (_, 0) => format!(", {free} of {total} GPUs"),
@@ -390,7 +392,7 @@ fn cell(
                 Line::styled("failed", theme.foreground(Color::Red))
             }
             Some(gpus) => {
-                let free = gpus.free_count().map_or("?".to_owned(), |free| free.to_string());
+                let free = Gpus::free_on(host).map_or("?".to_owned(), |free| free.to_string());
                 Line::raw(format!("{free}/{}", gpus.list.len()))
             }
         },

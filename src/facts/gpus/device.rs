@@ -201,6 +201,9 @@ pub enum GpuState {
 }
 
 impl GpuState {
+    /// All states.
+    pub const ALL: [Self; 6] = [Self::Free, Self::Reserved, Self::Busy, Self::Failed, Self::Unavailable, Self::Unknown];
+
     /// The name used in tables and JSON.
     #[must_use]
     pub fn as_str(self) -> &'static str {

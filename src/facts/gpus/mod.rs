@@ -20,6 +20,7 @@ mod usage;
 
 use serde::{Deserialize, Serialize};
 
+use super::availability::unavailable_reason;
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
 use super::fields::{Field, HostDetailSection, Unit, Value, number};
@@ -42,11 +43,11 @@ pub(super) const USAGE_FACT: Fact = Fact::optional(
             "GPU COUNT",
             "number of GPUs and MIG instances, excluding failed ones",
             Unit::Count,
-            |host| number(total_and_free_counts(host).map(|(count, _)| count)),
+            |host| number(total_and_idle_counts(host).map(|(count, _)| count)),
         )
         .may_be_unknown(),
-        Field::new("gpus_free", "FREE GPUS", "number of GPUs that are idle and not reserved", Unit::Count, |host| {
-            number(total_and_free_counts(host).and_then(|(_, free)| free))
+        Field::new("gpus_free", "FREE GPUS", "number of GPUs that a job could get", Unit::Count, |host| {
+            number(Gpus::free_on(host))
         })
         .may_be_unknown(),
         Field::new("gpu_memory_free_bytes", "GPU MEM FREE", "most free memory on any one GPU", Unit::Bytes, |host| {
@@ -125,25 +126,25 @@ const fn display_only_fact(number: u32, is_valid: fn(&[u8]) -> bool) -> Fact {
     Fact::optional(number, FactKind::Report, &[], is_valid, |_, _| false)
 }
 
-/// The total and free counts of [`Gpus::from_host`], without allocating: filters evaluate them for every host.
-fn total_and_free_counts(host: &HostView) -> Option<(u64, Option<u64>)> {
+/// The total and idle counts of [`Gpus::from_host`], without allocating: filters evaluate them for every host.
+fn total_and_idle_counts(host: &HostView) -> Option<(u64, Option<u64>)> {
     let Some(slots) = models::slot_count(&host.further) else {
         return HostFlags::from_host(host).has_no_gpus.then_some((0, Some(0)));
     };
 
     let usage = usage::Usage::from_report(&host.further);
     let mut count = 0;
-    let mut free = None;
+    let mut idle = None;
     for (slot, status) in details::decode_gpu_statuses(&host.further).take(slots).enumerate() {
         if status.unusable.is_none_or(GpuUnusableReason::counts_toward_gpu_total) {
             count += 1;
             if let Some(is_free) = usage.is_free(slot) {
-                *free.get_or_insert(0) += u64::from(is_free);
+                *idle.get_or_insert(0) += u64::from(is_free);
             }
         }
     }
-    // The free count is unknown if no GPU's state is known, but 0 if there is no GPU to count.
-    Some((count, free.or((count == 0).then_some(0))))
+    // The idle count is unknown if no GPU's state is known, but 0 if there is no GPU to count.
+    Some((count, idle.or((count == 0).then_some(0))))
 }
 
 /// Concatenates one entry per slot, omitting trailing entries that repeat their predecessor: `[a, b, b, b]` becomes
@@ -272,6 +273,11 @@ impl Gpus {
         }
     }
 
+    /// Removes the names of the users from the GPUs of `host`.
+    pub fn anonymize(host: &mut HostView) {
+        host.further.remove(details::USERS_FACT_NUMBER);
+    }
+
     /// The mask of all slots in `facts`.
     #[must_use]
     pub fn all_gpu_mask(facts: &HostFacts) -> u32 {
@@ -356,7 +362,14 @@ impl Gpus {
         (!indices.is_empty()).then(|| format!("GPU{plural} {}: {}", indices.join(","), reason.as_str()))
     }
 
-    /// The number of free GPUs, or `None` if the state of every GPU is unknown.
+    /// The number of GPUs that a job could get on `host`, or `None` if the state of every GPU is unknown.
+    #[must_use]
+    pub fn free_on(host: &HostView) -> Option<u64> {
+        let (_, idle) = total_and_idle_counts(host)?;
+        idle.map(|idle| if unavailable_reason(host).is_some() { 0 } else { idle })
+    }
+
+    /// Like [`Self::free_on`], but regardless of whether the host accepts work.
     #[must_use]
     pub fn free_count(&self) -> Option<u64> {
         let known_free_flags = self.list.iter().filter_map(|gpu| gpu.free);

@@ -8,6 +8,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use super::{GPUS_MAX, Gpu, GpuUnusableReason, GpuVendor, Gpus};
+use crate::facts::unavailable_reason;
 use crate::model::HostView;
 use crate::model::parse::size;
 
@@ -121,10 +122,15 @@ impl fmt::Display for GpuRequest {
 }
 
 impl GpuRequest {
-    /// Whether `host` has enough matching GPUs of one vendor, or `None` if that depends on unknown values.
+    /// Whether `host` has enough matching GPUs of one vendor, or `None` if that depends on unknown values. A host
+    /// that accepts no work has no free GPUs, but a request that includes busy ones can wait for it.
     #[must_use]
     pub fn is_satisfiable_on(&self, host: &HostView) -> Option<bool> {
         let gpus = Gpus::from_host_including_unusable(host)?.list;
+        if !self.includes_busy_gpus && unavailable_reason(host).is_some() {
+            return Some(false);
+        }
+
         let is_usable =
             |gpu: &Gpu| if self.includes_busy_gpus { self.can_use_when_free(gpu) } else { self.can_use_now(gpu) };
         let has_enough_usable_gpus = |is_unknown_usable: bool| {

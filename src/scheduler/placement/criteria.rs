@@ -10,10 +10,6 @@ use super::policy::Policy;
 use crate::facts::{Pressure, UserPresence, drain_of, is_isolated};
 use crate::model::{HostName, HostNameError, HostState, HostView, NodeId};
 
-/// The memory stall percentage (PSI `full` over 10 s) at which a host is thrashing, so that another job would slow all
-/// of them.
-const MEMORY_STALL_PERCENT_MAX: u8 = 20;
-
 /// A host as a user specifies it: an address, a full name, or a name without its domain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HostPattern {
@@ -154,9 +150,9 @@ impl SelectionCriteria {
         }
 
         // PeerMon 1.1 had no such check.
-        let stall_percent = Pressure::from_host(host).map_or(0, |pressure| pressure.memory);
-        if stall_percent >= MEMORY_STALL_PERCENT_MAX && !self.policy.is_classic_policy() {
-            return Some(ExclusionReason::Thrashing(stall_percent));
+        let pressure = Pressure::from_host(host).unwrap_or_default();
+        if pressure.is_thrashing() && !self.policy.is_classic_policy() {
+            return Some(ExclusionReason::Thrashing(pressure.memory));
         }
         self.exclusion_reason_from_filters(host)
     }

@@ -49,9 +49,7 @@ impl<'a> HostSlots<'a> {
             SlotsPerHost::Fixed(slots) => Some(slots),
             SlotsPerHost::PerCpu => Some(cores),
             SlotsPerHost::PerCore => Some(physical_core_count(host, cores)),
-            SlotsPerHost::PerFreeGpu => {
-                Gpus::from_host(host).and_then(|gpus| gpus.free_count()).map(|free| free as u32)
-            }
+            SlotsPerHost::PerFreeGpu => Gpus::free_on(host).map(|free| free as u32),
         };
         Self { host, slots, cores }
     }

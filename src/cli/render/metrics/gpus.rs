@@ -5,10 +5,6 @@ use crate::cli::render::gpus::{GpuRow, rows};
 use crate::facts::GpuState;
 use crate::model::HostView;
 
-/// The states that are exported as 0 while a GPU is in another one.
-const STATES: [GpuState; 6] =
-    [GpuState::Free, GpuState::Reserved, GpuState::Busy, GpuState::Failed, GpuState::Unavailable, GpuState::Unknown];
-
 pub(super) const METRICS: &[Metric] = &[
     Metric {
         name: "peermon_gpu_info",
@@ -94,7 +90,10 @@ fn samples_per_gpu(host: &HostView, value: fn(&GpuRow) -> Option<f64>) -> Vec<Sa
 
 fn state_samples(gpu: &GpuRow) -> Vec<Sample> {
     let sample = |state: GpuState| (gpu_labels(gpu, &[("state", state.as_str())]), f64::from(state == gpu.state));
-    std::iter::once(gpu.state).chain(STATES.into_iter().filter(|state| *state != gpu.state)).map(sample).collect()
+    std::iter::once(gpu.state)
+        .chain(GpuState::ALL.into_iter().filter(|state| *state != gpu.state))
+        .map(sample)
+        .collect()
 }
 
 fn user_samples(gpu: &GpuRow) -> Vec<Sample> {

@@ -56,8 +56,8 @@ pub(super) const METRICS: &[Metric] = &[
     },
     Metric {
         name: "peermon_gpus_free",
-        help: "Number of GPUs that are idle and not reserved",
-        samples: |host| single_sample(Gpus::from_host(host).and_then(|gpus| gpus.free_count()).map(|free| free as f64)),
+        help: "Number of GPUs that a job could get",
+        samples: |host| single_sample(Gpus::free_on(host).map(|free| free as f64)),
     },
     Metric {
         name: "peermon_drained",

@@ -12,7 +12,7 @@ use crate::model::parse::{self, ValueError, duration, size};
 use crate::scheduler::placement::HostPattern;
 
 /// States that a host can have while it is eligible for work.
-const AVAILABLE_STATES: [&str; 3] = ["up", "fresh", "late"];
+const AVAILABLE_STATES: [&str; 5] = ["up", "fresh", "late", "warning", "failing"];
 
 /// States that make a host ineligible.
 const UNAVAILABLE_STATES: [&str; 6] = ["drained", "collector", "down", "suspect", "left", "dead"];

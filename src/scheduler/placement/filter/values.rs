@@ -3,7 +3,7 @@
 
 use super::Comparison;
 use super::literal::{Literal, Operand};
-use crate::facts::{self, CustomValue, Field, Unit, Value};
+use crate::facts::{self, CustomValue, Field, Severity, Unit, Value};
 use crate::model::HostView;
 use crate::model::parse::{self, duration, size};
 
@@ -146,9 +146,11 @@ impl HostValue {
 fn state_names(host: &HostView) -> Vec<String> {
     let is_alive = host.state.is_available();
     let is_drained = is_alive && facts::drain_of(host).is_some();
+    let severity = Severity::worst_on_host(host);
     let states = [
         (is_alive && host.collector, "collector"),
         (is_drained, "drained"),
+        (severity.is_some(), severity.map_or("", Severity::as_str)),
         (true, host.state.as_str()),
         (is_alive && !is_drained, "up"),
         (!is_alive, "down"),
