@@ -6,6 +6,7 @@ use std::time::Duration;
 use crossbeam::channel::{self, Receiver, Sender};
 use serde::Serialize;
 
+use super::privacy::anonymize_jobs;
 use crate::cli::host_query::HostQuery;
 use crate::cli::job_list::JobListCache;
 use crate::cli::render::fold::CommonDomain;
@@ -91,14 +92,4 @@ impl JobSource {
 
 fn rows(list: &JobList) -> Vec<JobRow<'_>> {
     list.jobs.iter().map(JobRow::from).collect()
-}
-
-fn anonymize_jobs(list: Arc<JobList>) -> Arc<JobList> {
-    let mut list = Arc::unwrap_or_clone(list);
-    list.hides_names = !list.jobs.is_empty();
-    for job in &mut list.jobs {
-        job.user = None;
-        job.label = None;
-    }
-    Arc::new(list)
 }

@@ -11,6 +11,7 @@ mod feeds;
 mod http;
 pub(crate) mod jobs;
 pub mod listener;
+mod privacy;
 pub(crate) mod routes;
 pub(crate) mod seats;
 pub(crate) mod server;

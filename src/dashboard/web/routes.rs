@@ -172,8 +172,7 @@ impl WebApp {
                 }
             }
             (["api", "v1", "gpus"], _) => {
-                let mut rows: Vec<_> =
-                    table.hosts.iter().flat_map(|host| dashboard::gpu_rows(host, self.show_users)).collect();
+                let mut rows: Vec<_> = table.hosts.iter().flat_map(render::gpus::rows).collect();
                 rows.sort_by(|a, b| natural_order(&a.host, &b.host));
                 Reply::json(render::gpus::format_json(&rows))
             }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use super::privacy::anonymize_host;
 use crate::cli::down_hosts;
 use crate::cli::host_query::HostQuery;
 use crate::cli::local_consumers::LocalConsumers;
@@ -48,7 +49,7 @@ pub(crate) struct DataSource {
 }
 
 impl DataSource {
-    /// Without `show_users`, consumers lose their names here, so that no page or filter can reveal them.
+    /// Without `show_users`, the hosts contain no names of users.
     pub fn new(query: HostQuery, show_users: bool) -> Self {
         Self {
             query,
@@ -64,7 +65,7 @@ impl DataSource {
         let fetch = || match self.query.fetch_host_table() {
             Ok(mut response) => {
                 if !self.show_users {
-                    response.table.hosts.iter_mut().for_each(Consumers::anonymize);
+                    response.table.hosts.iter_mut().for_each(anonymize_host);
                 }
                 Ok(Arc::new(Snapshot { status: response.client.status().ok(), table: response.table }))
             }
@@ -81,7 +82,7 @@ impl DataSource {
             // The dashboard and the metrics raise alarms, which a retired host must not keep up for days.
             hosts.retain(|host| !host.is_long_gone());
             if !self.show_users {
-                hosts.iter_mut().for_each(Consumers::anonymize);
+                hosts.iter_mut().for_each(anonymize_host);
             }
             hosts
         });
