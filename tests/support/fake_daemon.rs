@@ -259,6 +259,7 @@ fn serve_client(
             (Behavior::Status(status), Request::Status) => Reply::Status(status.clone()),
             (Behavior::OldDaemon(state), Request::Hosts) => Reply::Hosts(state.0.clone()),
             (Behavior::OldDaemon(state), Request::Status) => Reply::Status(Box::new(state.1.clone())),
+            (Behavior::WithHistory(_), Request::Jobs { .. }) => Reply::Jobs(Some(Box::default())),
             (Behavior::WithJobs(state), Request::Hosts) => Reply::Hosts(state.0.clone()),
             (Behavior::WithJobs(state), Request::Jobs { .. }) => {
                 job_listings.fetch_add(1, Ordering::Relaxed);

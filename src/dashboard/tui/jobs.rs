@@ -14,6 +14,7 @@ use super::table::draw_text;
 use super::theme::{CYAN, Theme, YELLOW};
 use crate::cli::render::ColourStyle;
 use crate::cli::render::jobs::{self, JobRow};
+use crate::cli::search;
 use crate::model::HostName;
 use crate::model::job::{JobList, JobState, JobSummary};
 
@@ -171,7 +172,11 @@ impl JobsView {
         };
 
         let text = filters.as_ref().map_or("", |(text, ..)| text);
-        let matching_jobs = list.jobs.iter().filter(|job| is_on_selected_host(job) && matches_text(job, text));
+        let named_hosts = search::named_hosts(text, &listing.table, true);
+        let is_match = |job: &JobSummary| {
+            matches_text(job, text) || job.hosts.iter().any(|host| named_hosts.contains(&host.as_str().to_lowercase()))
+        };
+        let matching_jobs = list.jobs.iter().filter(|job| is_on_selected_host(job) && is_match(job));
         let domain = listing.domain();
         let rows: Vec<JobRow<'_>> = matching_jobs.map(|job| JobRow { domain, ..job.into() }).collect();
 

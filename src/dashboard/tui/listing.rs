@@ -14,7 +14,7 @@ use super::header::Header;
 use super::table::ColumnContents;
 use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::gpus::{self, GpuRow};
-use crate::cli::search;
+use crate::cli::search::{self, GpuSearch};
 use crate::cli::trends::LoadTrendByHost;
 use crate::client::HostTable;
 use crate::facts::{Gpus, UserPresence};
@@ -95,9 +95,7 @@ pub(crate) struct Listing {
     /// The typed filter. It has no effect while it is invalid.
     pub search: String,
     pub search_error: Option<String>,
-    /// For each host, whether the typed filter matches the host itself. The GPU view then lists all its GPUs, and
-    /// otherwise only those whose state or user matches.
-    host_match_flags: Vec<bool>,
+    gpu_search: GpuSearch,
     host_indices_by_name: Vec<usize>,
     pub matching_host_indices: Vec<usize>,
     pub rows: Vec<Row>,
@@ -128,7 +126,7 @@ impl Listing {
             filters,
             search: String::new(),
             search_error: None,
-            host_match_flags: Vec::new(),
+            gpu_search: GpuSearch::All,
             host_indices_by_name: Vec::new(),
             matching_host_indices: Vec::new(),
             rows: Vec::new(),
@@ -338,34 +336,26 @@ impl Listing {
         self.filters.iter().all(|filter| filter.evaluate(&self.table.hosts[index]) == Some(true))
     }
 
+    /// For each host, whether the typed filter matches it or, in the GPU view, one of its GPUs.
+    fn apply_search(&mut self) -> Result<Vec<bool>, String> {
+        self.gpu_search = GpuSearch::All;
+        if self.view != View::Gpus || self.search.trim().is_empty() {
+            return search::match_hosts_to_search(&self.search, &self.table, true);
+        }
+
+        self.gpu_search = GpuSearch::new(&self.search, &self.table, true)?;
+        let hosts = self.table.hosts.iter().enumerate();
+        Ok(hosts.map(|(index, host)| gpus::rows(host).iter().any(|gpu| self.gpu_search.matches(index, gpu))).collect())
+    }
+
     fn filter_and_sort(&mut self) {
-        let hosts = &self.table.hosts;
-        let text = self.search.trim().to_lowercase();
-        let has_matching_gpu = |host: &HostView| {
-            self.view == View::Gpus
-                && !text.is_empty()
-                && gpus::rows(host).iter().any(|gpu| matches_gpu_state_or_user(gpu, &text))
-        };
-
-        // In the GPU view, a GPU state or a user name selects single GPUs, so hosts are matched by plain text only. The
-        // full search would read `free` as free disk space, and list all GPUs of a host where the user is logged in.
-        let selects_single_gpus =
-            self.view == View::Gpus && hosts.iter().any(|host| has_matching_gpu(host) || search::has_user(host, &text));
-        let host_match_flags = if selects_single_gpus {
-            Ok(search::match_hosts_to_text(&text, hosts))
-        } else {
-            // `true` lets the filter match user names too.
-            search::match_hosts_to_search(&self.search, &self.table, true)
-        };
-        self.search_error = host_match_flags.as_ref().err().cloned();
-        let host_match_flags = host_match_flags.unwrap_or_else(|_| vec![true; hosts.len()]);
-
-        let is_match = |index: &usize| {
-            (host_match_flags[*index] || has_matching_gpu(&hosts[*index])) && self.passes_filters(*index)
-        };
+        let search_matches = self.apply_search();
+        let is_match =
+            |index: &usize| search_matches.as_ref().map_or(true, |flags| flags[*index]) && self.passes_filters(*index);
         self.matching_host_indices = self.host_indices_by_name.iter().copied().filter(is_match).collect();
-        self.host_match_flags = host_match_flags;
+        self.search_error = search_matches.err();
 
+        let hosts = &self.table.hosts;
         // The sorts are stable, so names break ties.
         let keys: Vec<f64> = hosts.iter().map(|host| sort_value(self.sort, host)).collect();
         self.matching_host_indices.sort_by(|a, b| keys[*b].total_cmp(&keys[*a]));
@@ -388,11 +378,10 @@ impl Listing {
 
     fn build_rows(&mut self) {
         let hosts = &self.table.hosts;
-        let text = self.search.trim().to_lowercase();
         let domain = CommonDomain::of(hosts);
         let gpu_rows = |index: &usize| {
             let mut rows = if self.view == View::Gpus { gpus::rows(&hosts[*index]) } else { Vec::new() };
-            rows.retain(|gpu| self.host_match_flags[*index] || matches_gpu_state_or_user(gpu, &text));
+            rows.retain(|gpu| self.gpu_search.matches(*index, gpu));
             for gpu in &mut rows {
                 gpu.host = domain.strip(&gpu.host).to_owned();
             }
@@ -443,11 +432,6 @@ impl Listing {
     }
 }
 
-/// Whether lower-case `text` is the state of `gpu` or part of the name of one of its users.
-fn matches_gpu_state_or_user(gpu: &GpuRow, text: &str) -> bool {
-    gpu.state_label() == text || gpu.user_names.iter().any(|name| name.to_lowercase().contains(text))
-}
-
 /// Higher values sort first, and unknown ones last.
 fn sort_value(sort: SortKey, host: &HostView) -> f64 {
     let value = match sort {
@@ -456,7 +440,7 @@ fn sort_value(sort: SortKey, host: &HostView) -> f64 {
         _ if !host.state.is_available() => None,
         SortKey::Load => host.load1_hundredths.map(|load| f64::from(load) / f64::from(host.cores.unwrap_or(1).max(1))),
         SortKey::Memory => host.memory_available_mib.map(|free| -f64::from(free)),
-        SortKey::Gpus => Gpus::from_host(host).and_then(|gpus| gpus.free_count()).map(|free| free as f64),
+        SortKey::Gpus => Gpus::free_on(host).map(|free| free as f64),
         SortKey::Users => UserPresence::from_host(host).map(|presence| f64::from(presence.users)),
     };
     value.unwrap_or(f64::NEG_INFINITY)

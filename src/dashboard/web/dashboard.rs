@@ -1,6 +1,6 @@
 //! The data that the dashboard polls. It is not a stable interface; `assets/api.js` declares the matching types.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
@@ -10,10 +10,10 @@ use crate::cli::attention;
 use crate::cli::host_table::is_loopback_only_host;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::render::host_details::note;
-use crate::cli::search::{self, state_label};
+use crate::cli::search::{self, GpuSearch, state_label};
 use crate::client::HostTable;
 use crate::facts::{Problem, QueueState, UserPresence, disk_used};
-use crate::model::{HostView, NodeId};
+use crate::model::NodeId;
 use crate::scheduler::placement::Ranking;
 
 #[derive(Serialize)]
@@ -25,6 +25,8 @@ struct Overview<'a> {
     simulated: bool,
     lists_jobs: bool,
     filter_error: Option<&'a String>,
+    /// The hosts whose jobs and events match the filter.
+    named_hosts: BTreeSet<String>,
     rooms: &'a [Room],
     hosts: Vec<HostSummary<'a>>,
 }
@@ -44,7 +46,7 @@ struct HostSummary<'a> {
     memory_total: Option<u64>,
     disk_used_percent: Option<u8>,
     /// What is neither in use, reserved nor set aside.
-    cores_unclaimed: f64,
+    core_hundredths_unclaimed: u64,
     memory_unclaimed: u64,
     users: Option<u64>,
     console: bool,
@@ -54,16 +56,14 @@ struct HostSummary<'a> {
     /// The drain reason and the problems.
     note: Option<String>,
     labels: BTreeMap<&'a str, &'a str>,
-    gpus: Vec<GpuRow>,
+    gpus: Vec<GpuSummary>,
 }
 
-/// The GPUs of `host`, with user names only if `show_users`.
-pub(super) fn gpu_rows(host: &HostView, show_users: bool) -> Vec<GpuRow> {
-    let mut rows = gpus::rows(host);
-    if !show_users {
-        rows.iter_mut().for_each(|row| row.user_names.clear());
-    }
-    rows
+#[derive(Serialize)]
+struct GpuSummary {
+    #[serde(flatten)]
+    row: GpuRow,
+    matches: bool,
 }
 
 /// A JSON summary of every host. If `filter` is invalid, all hosts match and the error is included.
@@ -76,6 +76,7 @@ pub(super) fn overview_json(
     simulated: bool,
 ) -> String {
     let search_matches = search::match_hosts_to_search(filter, table, show_users);
+    let gpu_search = GpuSearch::new(filter, table, show_users).unwrap_or_default();
     let ranks: BTreeMap<NodeId, usize> = ranking.eligible.iter().map(|ranked| ranked.host.id).zip(1..).collect();
 
     let hosts = table.hosts.iter().enumerate().map(|(index, host)| {
@@ -84,6 +85,7 @@ pub(super) fn overview_json(
         let presence = if show_users && is_up { UserPresence::from_host(host) } else { None };
         let mib_to_bytes = |mib: u32| u64::from(mib) << 20;
         let problems = Problem::list(host);
+        let gpus = gpus::rows(host).into_iter().map(|row| GpuSummary { matches: gpu_search.matches(index, &row), row });
 
         HostSummary {
             name: host.name.as_str(),
@@ -95,7 +97,7 @@ pub(super) fn overview_json(
             load: if is_up { host.load1_hundredths.map(|load| f64::from(load) / 100.0) } else { None },
             cores: host.cores,
             memory_free: if is_up { host.memory_available_mib.map(mib_to_bytes) } else { None },
-            cores_unclaimed: QueueState::unclaimed_core_hundredths(host).unwrap_or(0) as f64 / 100.0,
+            core_hundredths_unclaimed: QueueState::unclaimed_core_hundredths(host).unwrap_or(0),
             memory_unclaimed: QueueState::unclaimed_memory_mib(host).map_or(0, mib_to_bytes),
             memory_total: host.memory_total_mib.map(mib_to_bytes),
             disk_used_percent: if is_up { disk_used::from_host(host) } else { None },
@@ -105,7 +107,7 @@ pub(super) fn overview_json(
             needs_attention: !attention::reasons(host, table).is_empty(),
             note: note(host, &problems),
             labels: host.labels.iter().map(|label| (label.key(), label.value())).collect(),
-            gpus: gpu_rows(host, show_users),
+            gpus: gpus.collect(),
         }
     });
 
@@ -115,6 +117,7 @@ pub(super) fn overview_json(
         simulated,
         lists_jobs: table.hosts.iter().any(|host| host.state.is_available()),
         filter_error: search_matches.as_ref().err(),
+        named_hosts: search::named_hosts(filter, table, show_users),
         rooms,
         hosts: hosts.collect(),
     };

@@ -7,6 +7,7 @@
  * @property {boolean} simulated
  * @property {boolean} lists_jobs
  * @property {string | null} filter_error
+ * @property {string[]} named_hosts The lower-case names of the hosts whose jobs and events match the filter.
  * @property {{name: string, rows: (string | null)[][]}[]} rooms
  * @property {Host[]} hosts
  */
@@ -22,7 +23,7 @@
  * @property {number | null} load
  * @property {number | null} cores
  * @property {number | null} memory_free
- * @property {number} cores_unclaimed Neither in use, reserved nor set aside.
+ * @property {number} core_hundredths_unclaimed Neither in use, reserved nor set aside.
  * @property {number} memory_unclaimed
  * @property {number | null} memory_total
  * @property {number | null} disk_used_percent
@@ -50,6 +51,7 @@
  * @property {number | null} state_seconds
  * @property {string[]} user_names
  * @property {number | null} host_waiting
+ * @property {boolean} matches
  * @property {string | null} note
  */
 
@@ -87,6 +89,7 @@
 /**
  * The fields of `peermon query --json` that the host page uses.
  * @typedef {object} Fields
+ * @property {string} name
  * @property {string[]} addresses
  * @property {string} version
  * @property {number | null} uptime_seconds
@@ -106,7 +109,6 @@
  * @property {number | null} drained_seconds
  * @property {number | null} drained_until
  * @property {string} check
- * @property {boolean} failing
  * @property {string | null} gpu_trouble
  * @property {boolean | null} reboot_required
  * @property {boolean | null} throttled

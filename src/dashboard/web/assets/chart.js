@@ -38,6 +38,11 @@ function moveCursor(position) {
   redraw();
 }
 
+/** A cursor that stayed would hide the means of the next view's charts. */
+export function clearCursor() {
+  cursor = null;
+}
+
 /**
  * Builds path data with a separate piece for each run of known values, so that gaps stay gaps.
  * @param {(number | null)[]} values Evenly spaced over the whole width.
@@ -109,8 +114,14 @@ function cursorControls(index, steps) {
     onmouseleave: () => moveCursor(null),
     // The browser cancels a touch when it turns into scrolling.
     onpointercancel: () => moveCursor(null),
+    /** @param {{relatedTarget: Element | null}} event */
+    onblur: ({ relatedTarget }) => {
+      // A tap on another chart has just set the cursor. A blur can also occur during a redraw, which must finish first.
+      if (!relatedTarget?.matches(".plot")) queueMicrotask(() => moveCursor(null));
+    },
     /** @param {KeyboardEvent} event */
     onkeydown: (event) => {
+      if (event.key === "Escape") moveCursor(null);
       if (!(event.key in targets) || event.altKey) return;
       event.preventDefault();
       moveCursor(targets[event.key] / steps);

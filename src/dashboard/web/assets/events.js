@@ -1,7 +1,9 @@
 // The log of state changes and problems.
 
 import { h } from "./dom.js";
-import { dateTime, duration, plural } from "./format.js";
+import { clock, date, dateTime, duration, plural } from "./format.js";
+import { rangeCovering } from "./ranges.js";
+import { route } from "./route.js";
 import { table } from "./table.js";
 import { badge, hostLink } from "./widgets.js";
 
@@ -50,6 +52,24 @@ function reason(event) {
 }
 
 /**
+ * Omits the year, which a phone has no room for.
+ * @param {number} time
+ */
+const dayAndClock = (time) => `${date(time)}, ${clock(time)}`;
+
+/**
+ * The events that match the filter: the start of a kind, part of a reason, or their host.
+ * @param {HostEvent[]} events
+ * @param {(name: string) => boolean} matchesHost
+ */
+export function matchingEvents(events, matchesHost) {
+  const text = route.q.trim().toLowerCase();
+  return events.filter(
+    (event) => event.what.startsWith(text) || reason(event).toLowerCase().includes(text) || matchesHost(event.name),
+  );
+}
+
+/**
  * @param {HostEvent[]} events Oldest first.
  * @param {number} fetched The time from which their ages count.
  */
@@ -62,8 +82,13 @@ export function eventTable(events, fetched) {
       value: (event) => event.ago_seconds,
       cell: (event) => `${duration(event.ago_seconds)} ago`,
     },
-    { id: "time", title: "Time", cell: (event) => dateTime(fetched - event.ago_seconds * 1000) },
-    { id: "name", title: "Host", value: (event) => event.name, cell: (event) => hostLink(event.name) },
+    { id: "time", title: "Time", cell: (event) => dayAndClock(fetched - event.ago_seconds * 1000) },
+    {
+      id: "name",
+      title: "Host",
+      value: (event) => event.name,
+      cell: (event) => hostLink(event.name, rangeCovering(event.ago_seconds)),
+    },
     { id: "event", title: "Event", value: (event) => event.what, cell: (event) => badge(event.what) },
     { id: "note", title: "Reason", cell: reason },
   ];

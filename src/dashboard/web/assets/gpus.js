@@ -2,9 +2,10 @@
 
 import { h } from "./dom.js";
 import { UNKNOWN, bytes, count, duration, percent, ratio } from "./format.js";
-import { capacityCard, freeGpus, gpuState, labelGroups, sum } from "./summary.js";
+import { link, route } from "./route.js";
+import { freeGpuCard, freeGpus, gpuState, labelGroups } from "./summary.js";
 import { table } from "./table.js";
-import { badge, card, hostLink, meter, placeholder } from "./widgets.js";
+import { badge, card, hostLink, linkedCard, meter, placeholder } from "./widgets.js";
 
 /** @import { Gpu, Host, Jobs, Resource } from "./api.js" */
 /** @import { Column } from "./table.js" */
@@ -12,11 +13,21 @@ import { badge, card, hostLink, meter, placeholder } from "./widgets.js";
 /** The sort order of the states. */
 const STATES = ["free", "set aside", "reserved", "busy", "unavailable", "unknown", "failed"];
 
+/** The state to which the URL limits the table of GPUs, if any. */
+export const selectedGpuState = () => STATES.find((state) => route.view === "gpus" && state === route.only);
+
+/** @param {Gpu} gpu */
+function stateBadge(gpu) {
+  const state = gpuState(gpu);
+  // A host's page ignores the filter, so its links do too.
+  return badge(state, link("gpus", { only: state, q: route.view === "gpus" ? route.q : "" }));
+}
+
 /** @type {Column<Gpu>[]} */
 const COLUMNS = [
   { id: "name", title: "Host", value: (gpu) => gpu.host, cell: (gpu) => hostLink(gpu.host) },
   { id: "index", title: "GPU", value: (gpu) => gpu.index, cell: (gpu) => gpu.index },
-  { id: "state", title: "State", value: (gpu) => STATES.indexOf(gpuState(gpu)), cell: (gpu) => badge(gpuState(gpu)) },
+  { id: "state", title: "State", value: (gpu) => STATES.indexOf(gpuState(gpu)), cell: stateBadge },
   { id: "model", title: "Model", value: (gpu) => gpu.model, cell: (gpu) => gpu.model },
   {
     id: "memory",
@@ -79,33 +90,48 @@ function waitingCard({ value, error }) {
 }
 
 /**
- * @param {Host[]} hosts
+ * @param {Gpu[]} gpus
  * @param {Resource<Jobs>} jobs
  */
-export function gpuCards(hosts, jobs) {
-  const gpus = hosts.flatMap((host) => host.gpus);
-  /** @param {string} state */
-  const tally = (state) => count(gpus.filter((gpu) => gpuState(gpu) === state).length);
+export function gpuCards(gpus, jobs) {
+  /**
+   * @param {string} title
+   * @param {string} suffix
+   */
+  const stateCard = (title, suffix) => {
+    const state = title.toLowerCase();
+    const number = gpus.filter((gpu) => gpuState(gpu) === state).length;
+    return linkedCard(link("gpus", { only: state }), card(title, count(number), suffix));
+  };
   return h(
     "div",
     { class: "cards" },
-    capacityCard("GPUs free", sum(hosts, freeGpus), gpus.length),
-    card("Reserved", tally("reserved"), "through peermon"),
-    gpus.some((gpu) => gpu.set_aside) && card("Set aside", tally("set aside"), "for a waiting job"),
-    card("Busy", tally("busy"), "not reserved"),
-    card("Failed", tally("failed"), ""),
+    freeGpuCard(gpus, route.q),
+    stateCard("Reserved", "through peermon"),
+    gpus.some((gpu) => gpu.set_aside) && stateCard("Set aside", "for a waiting job"),
+    stateCard("Busy", "not reserved"),
+    stateCard("Failed", ""),
     waitingCard(jobs),
   );
 }
 
+/**
+ * Whether the GPU matches the filter and has the selected state.
+ * @param {Gpu} gpu
+ */
+export function isListed(gpu) {
+  const state = selectedGpuState();
+  return gpu.matches && (!state || gpuState(gpu) === state);
+}
+
 /** @param {Host[]} hosts */
 export function gpuTable(hosts) {
-  const groups = labelGroups(hosts.filter((host) => host.gpus.length)).map(({ name, rows }) => ({
-    name,
-    summary: `${sum(rows, freeGpus)} free`,
-    rows: rows.flatMap((host) => host.gpus),
-  }));
-  return groups.length ? table("GPUs", COLUMNS, groups, key) : placeholder("None of these hosts reports a GPU.");
+  if (!hosts.some((host) => host.gpus.length)) return placeholder("No host reports a GPU.");
+  const groups = labelGroups(hosts.filter((host) => host.gpus.some(isListed))).map(({ name, rows }) => {
+    const gpus = rows.flatMap((host) => host.gpus).filter(isListed);
+    return { name, summary: `${freeGpus(gpus) ?? UNKNOWN} free`, rows: gpus };
+  });
+  return groups.length ? table("GPUs", COLUMNS, groups, key) : placeholder("No GPU matches the filter.");
 }
 
 /** @param {Host} host */

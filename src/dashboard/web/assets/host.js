@@ -4,18 +4,25 @@ import { GPU_FIGURES, chart, loadFigure } from "./chart.js";
 import { consumerSection } from "./consumers.js";
 import { h } from "./dom.js";
 import { eventTable } from "./events.js";
-import { bytes, dateTime, duration, percent, plural, ratio } from "./format.js";
+import { UNKNOWN, bytes, dateTime, duration, percent, plural, ratio } from "./format.js";
 import { hostGpuTable } from "./gpus.js";
 import { loadShare, note, stateLabel } from "./hosts.js";
 import { hostJobSection } from "./jobs.js";
 import { DAY, hostRange, rangeButtons } from "./ranges.js";
 import { route } from "./route.js";
-import { freeGpus } from "./summary.js";
+import { freeGpus, workingGpus } from "./summary.js";
 import { badge, bar, card, panel, placeholder, sshCommand } from "./widgets.js";
 
 /** @import { Details, Fields, Host, Jobs, Resource } from "./api.js" */
 /** @import { Range } from "./ranges.js" */
 /** @import { Child } from "./dom.js" */
+
+/**
+ * @typedef {object} Reply
+ * @property {Details | undefined} details Undefined until the server has answered.
+ * @property {number} fetched When `details` arrived.
+ * @property {string} error Why the last request failed, or an empty string.
+ */
 
 /**
  * A panel of names and values. Empty values are omitted, and so is a panel without any.
@@ -63,7 +70,8 @@ function lastReadings(host, { load1, memory_available_bytes, users }) {
 
 /** @param {Host} host */
 function liveCards(host) {
-  const { load, cores, memory_free, memory_total, disk_used_percent: disk, gpus, users } = host;
+  const { load, cores, memory_free, memory_total, disk_used_percent: disk, users } = host;
+  const gpus = workingGpus(host.gpus);
   const taken = gpus.filter(({ state }) => state === "reserved" || state === "busy").length;
   return h(
     "div",
@@ -81,18 +89,22 @@ function liveCards(host) {
       ),
     disk !== null && card("Fullest disk", percent(disk), "used", bar(disk / 100)),
     gpus.some(({ state }) => state !== "unknown") &&
-      card("GPUs taken", taken, `of ${gpus.length}, ${freeGpus(host)} free`, bar(taken / gpus.length, "info")),
+      card(
+        "GPUs taken",
+        taken,
+        `of ${gpus.length}, ${freeGpus(gpus) ?? UNKNOWN} free`,
+        bar(taken / gpus.length, "info"),
+      ),
     users !== null && card("Users", users, host.console ? "console in use" : "logged in"),
   );
 }
 
 /**
  * @param {Range} range
- * @param {Details | undefined} details Undefined while loading.
- * @param {number} fetched
+ * @param {Reply} reply
  */
-function charts(range, details, fetched) {
-  if (!details) return placeholder("Loading…");
+function charts(range, { details, fetched, error }) {
+  if (!details) return placeholder(error ? `Cannot load this host: ${error}.` : "Loading…");
   const span = details.history?.hosts[0][range.span];
   if (!span?.figures.length) return placeholder("No history is available for this host in this range.");
   return h(
@@ -107,19 +119,20 @@ function charts(range, details, fetched) {
 
 /**
  * A host that has been down for more than a day has only its history.
- * @param {Details | undefined} details
- * @param {number} fetched
+ * @param {Reply} reply
  */
-function unlistedHostPage(details, fetched) {
+function unlistedHostPage(reply) {
+  const { details, fetched } = reply;
   const title = h("h1", {}, route.host || "Host");
-  if (details && !details.history && !route.range) return [title, placeholder("No host has this name.")];
   const range = hostRange(undefined);
-  const events = details?.history?.events ?? [];
+  if (!details) return [title, charts(range, reply)];
+  if (!details.history && !route.range) return [title, placeholder("No host has this name.")];
+  const events = details.history?.events ?? [];
   return [
     title,
     h("p", { class: "notice neutral" }, "This host has not been seen in the last 24 hours."),
     rangeButtons(range, DAY),
-    charts(range, details, fetched),
+    charts(range, reply),
     events.length > 0 && eventTable(events, fetched),
   ];
 }
@@ -148,11 +161,10 @@ function propertyPanels(host, fields) {
     ]),
     properties("Health", [
       [
-        "Checks",
-        fields.check
-          ? h("span", {}, badge(fields.failing ? "failed" : "warning"), " ", fields.check)
-          : "No problem reported",
+        host.status === "down" ? "When last seen" : "Now",
+        host.severity ? badge(host.severity) : !fields.check && !fields.gpu_trouble && "No problem reported",
       ],
+      ["Worst check", fields.check],
       ["GPUs", fields.gpu_trouble],
       ["Reboot", fields.reboot_required && "Required"],
       ["CPU", fields.throttled && "Throttled"],
@@ -175,12 +187,12 @@ function propertyPanels(host, fields) {
 
 /**
  * @param {Host | undefined} host
- * @param {Details | undefined} details Undefined while loading.
- * @param {number} fetched When `details` arrived.
+ * @param {Reply} reply
  * @param {Resource<Jobs>} jobs
  */
-export function hostPage(host, details, fetched, jobs) {
-  if (!host) return unlistedHostPage(details, fetched);
+export function hostPage(host, reply, jobs) {
+  if (!host) return unlistedHostPage(reply);
+  const { details, fetched } = reply;
   const isDown = host.status === "down";
   const labels = Object.entries(host.labels).map(([key, value]) => h("span", { class: "label" }, `${key}=${value}`));
   const events = details?.history?.events ?? [];
@@ -196,7 +208,7 @@ export function hostPage(host, details, fetched, jobs) {
     host.status !== "drained" && note(host) && h("p", { class: `notice ${isDown ? "bad" : "warn"}` }, note(host)),
     details?.fields?.drained && drainNotice(details.fields),
     rangeButtons(hostRange(host)),
-    charts(hostRange(host), details, fetched),
+    charts(hostRange(host), reply),
     !isDown && liveCards(host),
     ...(isDown && details?.fields ? lastReadings(host, details.fields) : []),
     ...(details ? consumerSection(details) : []),

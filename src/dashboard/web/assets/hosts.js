@@ -3,7 +3,7 @@
 import { sparkline } from "./chart.js";
 import { h } from "./dom.js";
 import { UNKNOWN, bytes, duration, percent, ratio } from "./format.js";
-import { freeGpus, gpuState, labelGroups } from "./summary.js";
+import { freeGpus, gpuState, labelGroups, workingGpus } from "./summary.js";
 import { table } from "./table.js";
 import { badge, hostLink, meter } from "./widgets.js";
 
@@ -44,7 +44,7 @@ const memoryShare = (host) => ratio(memoryUsed(host), host.memory_total);
 /** @param {Host} host */
 function gpuCell(host) {
   const pips = host.gpus.map((gpu) => h("span", { class: gpu.state, title: `${gpu.model}: ${gpuState(gpu)}` }));
-  const text = h("span", {}, freeGpus(host), h("small", {}, ` / ${pips.length}`));
+  const text = h("span", {}, freeGpus(host.gpus) ?? UNKNOWN, h("small", {}, ` / ${workingGpus(host.gpus).length}`));
   return pips.length > 0 && h("span", { class: "meter" }, text, h("span", { class: "pips" }, pips));
 }
 
@@ -85,7 +85,7 @@ export function hostTable(hosts, trends) {
       title: "GPUs free",
       largestFirst: true,
       shownIf: (host) => host.gpus.length,
-      value: (host) => (host.gpus.length ? freeGpus(host) : null),
+      value: (host) => (host.gpus.length ? freeGpus(host.gpus) : null),
       cell: gpuCell,
     },
     {

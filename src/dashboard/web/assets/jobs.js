@@ -100,14 +100,17 @@ const TOTALS_COLUMNS = [
 ];
 
 /**
- * The jobs that match the filter: a state, or part of an id, name, user or host.
+ * The jobs that match the filter: a state, part of an id, name or user, or one of their hosts.
  * @param {Job[]} jobs
+ * @param {(name: string) => boolean} matchesHost
  */
-export function matchingJobs(jobs) {
+export function matchingJobs(jobs, matchesHost) {
   const text = route.q.trim().toLowerCase();
   /** @param {string | null} name */
   const matches = (name) => name?.toLowerCase().includes(text);
-  return jobs.filter((job) => job.state === text || [job.id, job.name, job.user, ...job.hosts].some(matches));
+  return jobs.filter(
+    (job) => job.state === text || [job.id, job.name, job.user].some(matches) || job.hosts.some(matchesHost),
+  );
 }
 
 /** @param {Jobs} data */

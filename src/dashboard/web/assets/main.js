@@ -1,21 +1,33 @@
 // Polls the server and draws the view that the URL names.
 
 import { Resource } from "./api.js";
-import { GPU_FIGURES, chart, loadFigure } from "./chart.js";
+import { GPU_FIGURES, chart, clearCursor, loadFigure } from "./chart.js";
 import { h, patch } from "./dom.js";
-import { eventTable, gapNotice } from "./events.js";
+import { eventTable, gapNotice, matchingEvents } from "./events.js";
 import { count, dateTime, duration, naturalOrder, plural, preciseClock } from "./format.js";
-import { gpuCards, gpuTable } from "./gpus.js";
+import { gpuCards, gpuTable, isListed, selectedGpuState } from "./gpus.js";
 import { hostPage } from "./host.js";
 import { hostTable } from "./hosts.js";
 import { jobCards, jobTable, matchingJobs, userTotals } from "./jobs.js";
 import { grid, hasRooms, roomMap } from "./map.js";
 import { DAY, hostRange, rangeButtons, requestedSeconds, selectedRange } from "./ranges.js";
 import { link, reloadRoute, route, setOptions } from "./route.js";
-import { selectedSubset, summaryCards } from "./summary.js";
+import { matchingGpus, selectedSubset, summaryCards } from "./summary.js";
 import { placeholder, select } from "./widgets.js";
 
-/** @import { Details, History, Host, Jobs, Overview, Trends, Usage } from "./api.js" */
+/** @import { Details, History, Host, HostEvent, Jobs, Overview, Trends, Usage } from "./api.js" */
+/** @import { Child } from "./dom.js" */
+
+/**
+ * What a view shows below its filter.
+ * @typedef {object} Listing
+ * @property {string} noun What one row is.
+ * @property {string} hint The text of the empty filter.
+ * @property {number} matching
+ * @property {number} total
+ * @property {string | null} [error] Why the filter is invalid.
+ * @property {Child[]} rows
+ */
 
 const POLL_MS = 2000;
 const STALE_MS = 10_000;
@@ -40,7 +52,7 @@ const main = /** @type {HTMLElement} */ (document.getElementById("main"));
 /** @type {Resource<Overview>} */
 const overview = new Resource("overview", 0, overviewChanged);
 /** @type {Resource<Details>} */
-const details = new Resource("host", 0, draw);
+const details = new Resource("host", 0, detailsChanged);
 /** @type {Resource<Trends | null>} */
 const trends = new Resource("trends", 15_000, draw);
 /** @type {Resource<History | null>} */
@@ -69,12 +81,16 @@ function detailsQuery() {
   return String(new URLSearchParams({ name: host?.name ?? route.host, seconds: requestedSeconds(hostRange(host)) }));
 }
 
+function filterQuery() {
+  return String(new URLSearchParams({ q: route.q }));
+}
+
 function periodQuery() {
   return `seconds=${requestedSeconds(selectedRange())}`;
 }
 
 async function refresh() {
-  await overview.refresh(String(new URLSearchParams({ q: route.q })));
+  await overview.refresh(filterQuery());
   if (route.view === "hosts") await trends.refresh();
   else if (route.view === "jobs" || (route.view === "gpus" && overview.value?.lists_jobs)) await jobs.refresh();
   else if (route.view === "events") await Promise.all([events.refresh(periodQuery()), usage.refresh(periodQuery())]);
@@ -88,6 +104,16 @@ function overviewChanged() {
   assetVersion ??= overview.value?.assets;
   if (assetVersion !== overview.value?.assets) location.reload();
   overview.value?.hosts.sort((a, b) => naturalOrder(a.name, b.name));
+  draw();
+}
+
+function detailsChanged() {
+  // The server also finds a host by its address. The URL then gets the name.
+  const name = details.query === detailsQuery() && details.value?.fields?.name;
+  if (route.view === "host" && name && name !== route.host && !currentHost()) {
+    setOptions({ host: name });
+    refresh();
+  }
   draw();
 }
 
@@ -145,47 +171,83 @@ function filterInput(label, hint, isInvalid = false) {
 }
 
 /**
- * @param {Overview} data
- * @param {number} matching
+ * The button that ends the limit to a subset. It then disappears, so the keyboard's focus moves to the filter.
+ * @param {string} subset
  */
-function toolbar({ hosts, filter_error }, matching) {
+function clearSubsetButton(subset) {
+  /** @param {MouseEvent} event */
+  const onclick = (event) => {
+    setOptions({ only: "" });
+    const isFromKeyboard = event.detail === 0;
+    if (isFromKeyboard) document.getElementById("filter")?.focus();
+  };
+  return h("button", { id: "clear-subset", title: "Remove this filter", onclick }, `Only: ${subset} ×`);
+}
+
+/** @param {Overview} data */
+function groupingSelect({ hosts }) {
   const labels = new Set([route.group, ...hosts.flatMap((host) => Object.keys(host.labels))].filter(Boolean));
   const groupings = [
     ["", "No grouping"],
     ...[...labels].sort(naturalOrder).map((label) => [label, `Group by ${label}`]),
   ];
-  const canGroup = labels.size > 0 && !["rooms", "events"].includes(route.view);
-  const subset = selectedSubset();
-  const clearSubset = { id: "clear-subset", title: "Remove this filter", onclick: () => setOptions({ only: "" }) };
-  const result = filter_error
-    ? `Filter not applied: ${filter_error}`
-    : (route.q || subset) && `${count(matching)} of ${plural(hosts.length, "host")}`;
-  return h(
-    "div",
-    { class: "toolbar", role: "search" },
-    filterInput("Filter hosts", "Filter by name, or try gpus_free > 0", Boolean(filter_error)),
-    subset && h("button", clearSubset, `Only: ${subset.text} ×`),
-    canGroup && select("Grouping", route.group, groupings, (group) => setOptions({ group })),
-    h("p", { id: "filter-result", role: "status" }, result),
-  );
+  return labels.size > 0 && select("Grouping", route.group, groupings, (group) => setOptions({ group }));
 }
 
-function jobsPage() {
-  const { value: data, error, time } = jobs;
-  if (!data) return [placeholder(error ? `Cannot list jobs: ${error}.` : "Loading…")];
-  const rows = matchingJobs(data.jobs);
-  const result = route.q && `${count(rows.length)} of ${plural(data.jobs.length, "job")}`;
+/** Whether the data belongs to an earlier filter, because the server has not answered for this one. */
+function hasFilterFailed() {
+  return Boolean(overview.error) && overview.query !== filterQuery();
+}
+
+/**
+ * The toolbar, followed by the rows unless they belong to an earlier filter.
+ * @param {Overview} data
+ * @param {Listing} listing
+ */
+function filtered(data, { noun, hint, matching, total, error, rows }) {
+  const subset = selectedSubset()?.text ?? selectedGpuState();
+  const isCounted = Boolean(route.q || subset) && !hasFilterFailed();
+  const result = error ? `Filter not applied: ${error}` : isCounted && `${count(matching)} of ${plural(total, noun)}`;
+  const toolbar = h(
+    "div",
+    { key: "toolbar", class: "toolbar", role: "search" },
+    filterInput(`Filter ${noun}s`, hint, Boolean(error)),
+    subset && clearSubsetButton(subset),
+    ["hosts", "grid", "gpus"].includes(route.view) && groupingSelect(data),
+    h("p", { id: "filter-result", role: "status" }, result),
+  );
+  return [toolbar, ...(hasFilterFailed() ? [placeholder(`Cannot apply the filter: ${overview.error}.`)] : rows)];
+}
+
+/**
+ * Tests whether the filter selects the jobs and events of a host.
+ * @param {Overview} data
+ */
+function hostNameMatcher({ named_hosts }) {
+  const text = route.q.trim().toLowerCase();
+  const names = new Set(named_hosts);
+  return (/** @type {string} */ host) => {
+    const name = host.toLowerCase();
+    return name.includes(text) || names.has(name) || names.has(name.split(".")[0]);
+  };
+}
+
+/** @param {Overview} data */
+function jobsPage(data) {
+  const { value, error, time } = jobs;
+  if (!value) return [placeholder(error ? `Cannot list jobs: ${error}.` : "Loading…")];
+  const shown = matchingJobs(value.jobs, hostNameMatcher(data));
   return [
     error && h("p", { class: "notice warn" }, `Showing the jobs of ${dateTime(time)}: ${error}.`),
-    jobCards(data),
-    ...userTotals(data),
-    h(
-      "div",
-      { key: "toolbar", class: "toolbar", role: "search" },
-      filterInput("Filter jobs", "Filter by id, name, user, state or host"),
-      h("p", { id: "filter-result", role: "status" }, result),
-    ),
-    jobTable(data.jobs, rows),
+    jobCards(value),
+    ...userTotals(value),
+    ...filtered(data, {
+      noun: "job",
+      hint: "Id, name, user, state or hosts",
+      matching: shown.length,
+      total: value.jobs.length,
+      rows: [jobTable(value.jobs, shown)],
+    }),
   ];
 }
 
@@ -197,16 +259,16 @@ function labChart() {
   return h("div", { class: "lab" }, chart(figures, span, selectedRange(), usage.time, "All hosts"));
 }
 
-/** @param {Host[]} hosts */
-function unobserved(hosts) {
+/** @param {Overview} data */
+function unobserved(data) {
   if (!usage.value || usage.query !== periodQuery()) {
     return usage.error ? h("p", { class: "notice" }, `The history may have gaps: ${usage.error}`) : null;
   }
-  const names = new Set(hosts.map((host) => host.name));
-  return gapNotice(
-    (usage.value.unobserved ?? []).filter(({ name }) => !route.q || names.has(name)),
-    usage.time,
-  );
+  // A filter that names no host with a gap may be a kind or a reason, which any gap could hide.
+  const gaps = usage.value.unobserved ?? [];
+  const matchesHost = hostNameMatcher(data);
+  const namesHosts = [...data.hosts, ...gaps].some(({ name }) => matchesHost(name));
+  return gapNotice(namesHosts ? gaps.filter(({ name }) => matchesHost(name)) : gaps, usage.time);
 }
 
 function historyStartNotice() {
@@ -217,36 +279,81 @@ function historyStartNotice() {
   return h("p", { class: "notice neutral" }, `History covers only the last ${duration(covered)}.`);
 }
 
-/** @param {Host[]} hosts */
-function eventLog(hosts) {
+/** @param {HostEvent[]} shown */
+function eventLog(shown) {
   if (events.value === undefined || events.query !== periodQuery()) return placeholder(events.error || "Loading…");
   if (events.value === null) return placeholder("The daemon provides no history for this range.");
-  const names = new Set(hosts.map((host) => host.name));
-  const shown = events.value.events.filter((event) => !route.q || names.has(event.name));
+  if (shown.length) return eventTable(shown, events.time);
   const seconds = Math.min(events.value.since_seconds, selectedRange().seconds);
-  return shown.length ? eventTable(shown, events.time) : placeholder(`No events in the last ${duration(seconds)}.`);
+  return placeholder(`No ${route.q ? "matching " : ""}events in the last ${duration(seconds)}.`);
+}
+
+/** @param {Overview} data */
+function eventsPage(data) {
+  const all = events.value?.events ?? [];
+  const shown = matchingEvents(all, hostNameMatcher(data));
+  return filtered(data, {
+    noun: "event",
+    hint: "Host, kind or reason, such as oom",
+    matching: shown.length,
+    total: all.length,
+    // Part of a reason can look like an invalid expression.
+    error: shown.length ? null : data.filter_error,
+    rows: [rangeButtons(selectedRange(), DAY), historyStartNotice(), unobserved(data), eventLog(shown)],
+  });
+}
+
+/** @param {Overview} data */
+function gpusPage(data) {
+  const gpus = data.hosts.flatMap((host) => host.gpus);
+  return [
+    !hasFilterFailed() && gpuCards(matchingGpus(data.hosts), jobs),
+    ...filtered(data, {
+      noun: "GPU",
+      hint: "Host, model, user or state",
+      matching: gpus.filter(isListed).length,
+      total: gpus.length,
+      error: data.filter_error,
+      rows: [gpuTable(data.hosts)],
+    }),
+  ];
 }
 
 /**
  * @param {Overview} data
  * @param {Host[]} hosts Those that match the filter.
  */
-function listing(data, hosts) {
+function hostRows(data, hosts) {
   if (hosts.length === 0) return [placeholder("No host matches the filter.")];
-  switch (route.view) {
-    case "hosts":
-      return [hostTable(hosts, trends.value ?? {})];
-    case "grid":
-      return grid(hosts);
-    case "rooms":
-      return roomMap(data);
-    case "gpus":
-      return [gpuTable(hosts)];
-    case "events":
-      return [rangeButtons(selectedRange(), DAY), historyStartNotice(), unobserved(hosts), eventLog(hosts)];
-    default:
-      return [placeholder("This view does not exist.")];
-  }
+  if (route.view === "grid") return grid(hosts);
+  return route.view === "rooms" ? roomMap(data) : [hostTable(hosts, trends.value ?? {})];
+}
+
+/** @param {Overview} data */
+function hostsPage(data) {
+  const hosts = data.hosts.filter((host) => host.matches);
+  const subset = selectedSubset();
+  const listed = subset ? hosts.filter(subset.has) : hosts;
+  return [
+    !hasFilterFailed() && summaryCards(hosts, matchingGpus(data.hosts), route.q),
+    ...filtered(data, {
+      noun: "host",
+      hint: "Name, user or gpus_free > 0",
+      matching: listed.length,
+      total: data.hosts.length,
+      error: data.filter_error,
+      rows: hostRows(data, listed),
+    }),
+  ];
+}
+
+/**
+ * The totals of the whole lab, for views that have no filter of hosts.
+ * @param {Overview} data
+ */
+function labCards({ hosts }) {
+  const gpus = hosts.flatMap((host) => host.gpus);
+  return summaryCards(hosts, gpus, "");
 }
 
 /** @param {string} title */
@@ -254,20 +361,26 @@ function content(title) {
   const data = overview.value;
   const heading = h("h1", { class: "visually-hidden" }, title);
   if (!data) return [heading, placeholder("Waiting for data…")];
-  if (route.view === "host")
-    return hostPage(currentHost(), details.query === detailsQuery() ? details.value : undefined, details.time, jobs);
-  if (route.view === "jobs") return [heading, ...jobsPage()];
-  if (route.view === "usage")
-    return [heading, summaryCards(data.hosts, ""), rangeButtons(selectedRange(), DAY), labChart()];
-  const hosts = data.hosts.filter((host) => host.matches);
-  const subset = selectedSubset();
-  const listed = subset ? hosts.filter(subset.has) : hosts;
-  return [
-    heading,
-    route.view === "gpus" ? gpuCards(hosts, jobs) : summaryCards(hosts, route.q),
-    toolbar(data, listed.length),
-    ...listing(data, listed),
-  ];
+  switch (route.view) {
+    case "host": {
+      const reply = details.query === detailsQuery() ? details.value : undefined;
+      return hostPage(currentHost(), { details: reply, fetched: details.time, error: details.error }, jobs);
+    }
+    case "hosts":
+    case "grid":
+    case "rooms":
+      return [heading, ...hostsPage(data)];
+    case "gpus":
+      return [heading, ...gpusPage(data)];
+    case "jobs":
+      return [heading, ...jobsPage(data)];
+    case "usage":
+      return [heading, labCards(data), rangeButtons(selectedRange(), DAY), labChart()];
+    case "events":
+      return [heading, labCards(data), ...eventsPage(data)];
+    default:
+      return [heading, placeholder("This view does not exist.")];
+  }
 }
 
 function draw() {
@@ -294,6 +407,7 @@ history.scrollRestoration = "manual";
 window.addEventListener("click", () => history.replaceState({ scroll: window.scrollY }, ""));
 window.addEventListener("hashchange", () => {
   reloadRoute();
+  clearCursor();
   draw();
   if (document.activeElement === document.body) main.focus({ preventScroll: true });
   window.scrollTo(0, history.state?.scroll ?? 0);

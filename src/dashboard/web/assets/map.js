@@ -1,16 +1,19 @@
 // Views with one tile per host: the grid and the room map.
 
 import { h } from "./dom.js";
-import { bytes, naturalOrder, percent } from "./format.js";
+import { UNKNOWN, bytes, naturalOrder, percent, plural } from "./format.js";
 import { loadShare, note, stateLabel } from "./hosts.js";
 import { link } from "./route.js";
-import { freeGpus, groupBy, labelGroups } from "./summary.js";
-import { bar, panel, placeholder, usageTone } from "./widgets.js";
+import { freeGpus, groupBy, labelGroups, workingGpus } from "./summary.js";
+import { bar, hostLink, panel, placeholder, usageTone } from "./widgets.js";
 
 /** @import { Host, Overview } from "./api.js" */
 
 /** With more hosts than this, tiles shrink to a name and a bar. */
 const LARGE_TILES_MAX = 48;
+
+/** If more hosts have no seat, they are only counted. */
+const UNSEATED_NAMES_MAX = 10;
 
 const LEGEND = {
   good: "load below 50%",
@@ -41,7 +44,7 @@ function details(host) {
   return [
     share === null ? availability(host) : `${availability(host)} · load ${percent(share * 100)}`,
     host.memory_free === null ? "" : `${bytes(host.memory_free)} free`,
-    host.gpus.length ? `${freeGpus(host)} of ${host.gpus.length} GPUs free` : "",
+    host.gpus.length ? `${freeGpus(host.gpus) ?? UNKNOWN} of ${workingGpus(host.gpus).length} GPUs free` : "",
     note(host),
   ].filter(Boolean);
 }
@@ -55,9 +58,10 @@ function tile(host, text, lines) {
   const tone = host.rank ? usageTone(loadShare(host)) : host.status;
   const marks = [host.console && "taken", host.needs_attention && "attention", !host.matches && "excluded"];
   const classes = ["tile", tone, ...marks].filter(Boolean).join(" ");
+  const href = link("host", { host: host.name });
   return h(
     "a",
-    { key: host.name, class: classes, href: link("host", host.name), title: [host.name, ...details(host)].join("\n") },
+    { key: host.name, class: classes, href, title: [host.name, ...details(host)].join("\n") },
     h("b", {}, text),
     lines.map((line) => h("span", {}, line)),
     bar(loadShare(host), ""),
@@ -128,6 +132,25 @@ function labelledRooms(hosts) {
 export const hasRooms = ({ rooms, hosts }) => rooms.length > 0 || hosts.some((host) => host.labels.seat);
 
 /**
+ * Names the matching hosts that the map does not show.
+ * @param {Overview} overview
+ */
+function unseatedNotice({ rooms, hosts }) {
+  const planned = new Set(rooms.flatMap((room) => room.rows.flat()).map((name) => name?.toLowerCase()));
+  /** @param {Host} host */
+  const isShown = (host) =>
+    rooms.length
+      ? planned.has(host.name.toLowerCase()) || planned.has(shortName(host).toLowerCase())
+      : host.labels.seat || host.status === "down";
+  const unseated = hosts.filter((host) => host.matches && !isShown(host));
+  if (unseated.length === 0) return null;
+
+  const links = unseated.flatMap((host, index) => [index ? ", " : ": ", hostLink(host.name)]);
+  const text = `${plural(unseated.length, "host")} without a seat`;
+  return h("p", { class: "notice neutral" }, text, unseated.length <= UNSEATED_NAMES_MAX && links);
+}
+
+/**
  * Hosts that the filter excludes keep their places.
  * @param {Overview} overview
  */
@@ -136,6 +159,7 @@ export function roomMap(overview) {
     return [placeholder("No rooms are defined. Add labels such as seat=B12-07, or use --seats.")];
   return [
     h("div", { class: "rooms" }, overview.rooms.length ? plannedRooms(overview) : labelledRooms(overview.hosts)),
+    unseatedNotice(overview),
     legend(),
   ];
 }

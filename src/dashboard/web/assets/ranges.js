@@ -32,6 +32,14 @@ export function hostRange(host) {
 }
 
 /**
+ * The name of the shortest range that includes an event and the minute before it.
+ * @param {number} ageSeconds
+ */
+export function rangeCovering(ageSeconds) {
+  return Object.keys(RANGES).find((id) => RANGES[id].seconds > ageSeconds + 60) ?? "30d";
+}
+
+/**
  * The period to request. One reply serves all ranges up to a day.
  * @param {Range} range
  */

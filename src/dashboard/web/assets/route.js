@@ -28,21 +28,15 @@ function fragment({ view, host, ...parameters }) {
 }
 
 /**
- * The URL of another view with the same grouping and theme, and the same filter if both filter the same things.
+ * The URL of another view with the same grouping and theme. The filter is kept unless it is one of jobs or events, or
+ * the other view lists jobs.
  * @param {string} view
+ * @param {Partial<Route>} options
  */
-export function link(view, host = "") {
-  const q = (view === "jobs") === (route.view === "jobs") ? route.q : "";
-  return fragment({ ...route, view, host, q, only: "", sort: "", rows: "", range: "" });
-}
-
-/**
- * The URL of the table of those hosts that match the filter `q` and belong to the subset `only`.
- * @param {string} only
- * @param {string} q
- */
-export function subsetLink(only, q) {
-  return fragment({ ...route, view: "hosts", q, only, sort: "", rows: "", range: "" });
+export function link(view, options = {}) {
+  const keepsFilter = view === route.view || !(view === "jobs" || ["jobs", "events"].includes(route.view));
+  const q = keepsFilter ? route.q : "";
+  return fragment({ ...route, view, host: "", q, only: "", sort: "", rows: "", range: "", ...options });
 }
 
 /**

@@ -1,9 +1,9 @@
 // Totals over hosts: the headline cards and the groups.
 
 import { h } from "./dom.js";
-import { bytes, count, naturalOrder, plural, ratio } from "./format.js";
-import { route, subsetLink } from "./route.js";
-import { bar, card, panel, sshCommand } from "./widgets.js";
+import { UNKNOWN, bytes, count, naturalOrder, plural, ratio } from "./format.js";
+import { link, route } from "./route.js";
+import { bar, card, linkedCard, panel, sshCommand } from "./widgets.js";
 
 /** @import { Gpu, Host } from "./api.js" */
 /** @import { Group } from "./table.js" */
@@ -17,23 +17,48 @@ export const sum = (hosts, value) => hosts.reduce((total, host) => total + Numbe
 /** @param {Gpu} gpu */
 export const gpuState = (gpu) => (gpu.set_aside ? "set aside" : gpu.state);
 
-/** @param {Host} host */
-export const freeGpus = (host) => host.gpus.filter((gpu) => gpu.state === "free").length;
+/** @param {Gpu[]} gpus */
+export const workingGpus = (gpus) => gpus.filter((gpu) => gpu.state !== "failed");
 
-/** @param {Host} host */
-const freeCores = (host) => (host.rank ? host.cores_unclaimed : 0);
+/**
+ * The number of free GPUs, or null if the state of every working one is unknown.
+ * @param {Gpu[]} gpus
+ */
+export function freeGpus(gpus) {
+  const working = workingGpus(gpus);
+  if (working.length > 0 && working.every((gpu) => gpu.state === "unknown")) return null;
+  return working.filter((gpu) => gpu.state === "free").length;
+}
+
+/** @param {Host[]} hosts */
+export const matchingGpus = (hosts) => hosts.flatMap((host) => host.gpus).filter((gpu) => gpu.matches);
+
+/**
+ * Whole cores, as in `peermon top`.
+ * @param {Host[]} hosts
+ */
+const freeCores = (hosts) => Math.floor(sum(hosts, (host) => host.rank && host.core_hundredths_unclaimed) / 100);
 
 /** @param {Host} host */
 const isUp = (host) => host.status === "up" || host.status === "collector";
 
 /**
  * @param {string} title
- * @param {number} free
+ * @param {number | null} free
  * @param {number} total
  * @param {(value: number) => string} format
  */
-export function capacityCard(title, free, total, format = count) {
-  return card(title, format(free), `of ${format(total)}`, bar(ratio(free, total), "good"));
+function capacityCard(title, free, total, format = count) {
+  return card(title, free === null ? UNKNOWN : format(free), `of ${format(total)}`, bar(ratio(free, total), "good"));
+}
+
+/**
+ * @param {Gpu[]} gpus
+ * @param {string} filter The filter that selected these GPUs.
+ */
+export function freeGpuCard(gpus, filter) {
+  const href = link("gpus", { only: "free", q: filter });
+  return linkedCard(href, capacityCard("GPUs free", freeGpus(gpus), workingGpus(gpus).length));
 }
 
 /**
@@ -62,7 +87,7 @@ export const selectedSubset = () => SUBSETS.find(({ id }) => route.view === "hos
 function hostsCard(hosts, filter) {
   const tallies = SUBSETS.map(({ id, text, singular = text, tone, has }) => {
     const number = sum(hosts, has);
-    const attributes = { class: `badge ${number ? tone : "neutral"}`, href: subsetLink(id, filter) };
+    const attributes = { class: `badge ${number ? tone : "neutral"}`, href: link("hosts", { only: id, q: filter }) };
     return h("a", attributes, `${count(number)} ${number === 1 ? singular : text}`);
   });
   return card("Hosts up", count(sum(hosts, isUp)), `of ${count(hosts.length)}`, h("p", { class: "badges" }, tallies));
@@ -72,28 +97,28 @@ function hostsCard(hosts, filter) {
 function bestCard(hosts) {
   const [best] = hosts.filter((host) => host.rank).sort((a, b) => Number(a.rank) - Number(b.rank));
   if (!best) return panel("Best host", h("p", {}, "No host is available."));
-  const free = `${plural(Math.round(freeCores(best)), "core")} and ${bytes(best.memory_unclaimed)} free`;
+  const free = `${plural(freeCores([best]), "core")} and ${bytes(best.memory_unclaimed)} free`;
   return panel("Best host", sshCommand(best.name), h("small", {}, free));
 }
 
 /**
  * Only eligible hosts count as free capacity.
  * @param {Host[]} hosts
- * @param {string} filter The filter that selected these hosts.
+ * @param {Gpu[]} gpus
+ * @param {string} filter The filter that selected these hosts and GPUs.
  */
-export function summaryCards(hosts, filter) {
+export function summaryCards(hosts, gpus, filter) {
   const workers = hosts.filter((host) => host.status === "up" || host.status === "drained");
   const cores = sum(workers, (host) => host.cores);
   const memory = sum(workers, (host) => host.memory_total);
   const freeMemory = sum(workers, (host) => host.rank && host.memory_unclaimed);
-  const gpus = sum(hosts, (host) => host.gpus.length);
   return h(
     "div",
     { class: "cards" },
     hostsCard(hosts, filter),
-    capacityCard("Cores free", sum(workers, freeCores), cores),
+    capacityCard("Cores free", freeCores(workers), cores),
     capacityCard("Memory free", freeMemory, memory, bytes),
-    gpus > 0 && capacityCard("GPUs free", sum(hosts, freeGpus), gpus),
+    gpus.length > 0 && freeGpuCard(gpus, filter),
     bestCard(hosts),
   );
 }
@@ -119,7 +144,7 @@ export function labelGroups(hosts) {
   const label = route.group;
   return groupBy(hosts, ({ labels }) => (Object.hasOwn(labels, label) ? labels[label] : "")).map(([name, rows]) => ({
     name: label && (name || `No ${label}`),
-    summary: `${sum(rows, isUp)}/${rows.length} up · ${plural(Math.round(sum(rows, freeCores)), "core")} free`,
+    summary: `${sum(rows, isUp)}/${rows.length} up · ${plural(freeCores(rows), "core")} free`,
     rows,
   }));
 }

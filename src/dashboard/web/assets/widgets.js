@@ -3,7 +3,7 @@
 import { h, redraw } from "./dom.js";
 import { link } from "./route.js";
 
-/** @import { Child } from "./dom.js" */
+/** @import { Child, View } from "./dom.js" */
 
 const COPIED_MS = 2000;
 
@@ -15,10 +15,13 @@ const TONES = {
   bad: ["down", "dead", "failed", "failing"],
 };
 
-/** @param {string} state */
-export function badge(state) {
+/**
+ * @param {string} state
+ * @param {string} [href]
+ */
+export function badge(state, href) {
   const tone = Object.keys(TONES).find((name) => TONES[name].includes(state)) ?? "neutral";
-  return h("span", { class: `badge ${tone}` }, state);
+  return h(href ? "a" : "span", { class: `badge ${tone}`, href }, state);
 }
 
 /**
@@ -52,8 +55,8 @@ export function meter(share, value, total = "", tone = usageTone(share)) {
 }
 
 /** @param {string} name */
-export function hostLink(name) {
-  return h("a", { href: link("host", name) }, name);
+export function hostLink(name, range = "") {
+  return h("a", { class: "host", href: link("host", { host: name, range }) }, name);
 }
 
 /**
@@ -73,6 +76,15 @@ export function panel(title, ...content) {
  */
 export function card(title, value, suffix, detail) {
   return panel(title, h("p", { class: "figure" }, h("strong", {}, value), " ", h("small", {}, suffix)), detail);
+}
+
+/**
+ * Makes a card lead to the list of what it counts.
+ * @param {string} href
+ * @param {View} view
+ */
+export function linkedCard(href, view) {
+  return h("a", { ...view.attributes, href }, view.children);
 }
 
 /** @param {string} message */
