@@ -16,7 +16,7 @@ use peermon::scheduler::placement::{Policy, SelectionCriteria, rank};
 use serde_json::json;
 
 use crate::command::{Sandbox, binary, copy_binary};
-use crate::dashboard::{Browser, example, is_browser_missing};
+use crate::dashboard::{Browser, example, is_browser_missing, mixed_lab};
 use crate::fake_daemon::{Behavior, FakeDaemon, table};
 use crate::rows::{host_with_load, with_all_facts, with_facts};
 use crate::serve::server::Server;
@@ -734,6 +734,28 @@ fn gpu_view_shows_utilization_bars_and_supports_filtering() {
     pane.wait_for_screen("all GPUs", |lines| count(lines, "87%") == 9);
     pane.send("/user2\r");
     pane.wait_for_screen("the GPUs of one user", |lines| count(lines, "87%") == 3 && count(lines, " 0% ") == 0);
+}
+
+#[test]
+fn gpu_view_finds_a_user_before_a_model() {
+    let daemon = mixed_lab::start();
+    let Some(pane) = Pane::open(160, 30, &daemon.socket(), "--view gpus") else { return };
+    let gpu_count = |lines: &[String]| {
+        let table = lines.iter().skip(4).take_while(|line| !line.starts_with('╰'));
+        table.filter(|line| line.contains("RTX 6000 Ada")).count()
+    };
+    pane.wait_for_screen("all GPUs", |lines| gpu_count(lines) == 10);
+    pane.send("/ada\r");
+    pane.wait_for_screen("ada's GPUs", |lines| gpu_count(lines) == 2);
+}
+
+#[test]
+fn jobs_view_takes_a_host_list() {
+    let daemon = example::lab_with_jobs();
+    let Some(pane) = Pane::open(100, 24, &daemon.socket(), "--view jobs") else { return };
+    pane.wait_for_screen("all jobs", |lines| screen_contains(lines, "62 jobs"));
+    pane.send("/gpu[3-9]\r");
+    pane.wait_for_screen("one job", |lines| screen_contains(lines, "1 of 62 jobs"));
 }
 
 #[test]

@@ -17,7 +17,7 @@ use crate::rows;
 
 const DAY_SECONDS: u32 = 86_400;
 
-fn time_ago(seconds_ago: u32) -> Timestamp {
+pub(super) fn time_ago(seconds_ago: u32) -> Timestamp {
     Timestamp::ZERO.before(Duration::from_secs(seconds_ago.into()))
 }
 
@@ -35,7 +35,7 @@ fn with_facts(host: HostView, mut facts: HostFacts) -> HostView {
     HostView { further: optional_facts, ..host }
 }
 
-fn gpu(model: &str, gib: u64, user: Option<&str>) -> Gpu {
+pub(super) fn gpu(model: &str, gib: u64, user: Option<&str>) -> Gpu {
     let is_free = user.is_none();
     Gpu {
         model: model.to_owned(),
@@ -167,7 +167,7 @@ pub fn lab_with_markup() -> FakeDaemon {
 }
 
 /// Two running jobs, and a waiting sweep of 60. One user's name is hidden, and another's and a label have markup.
-pub fn lab_with_jobs() -> FakeDaemon {
+pub(super) fn job_list() -> JobList {
     let job = |number: u64, user: Option<&str>, label: Option<String>, hosts: &[&str]| JobSummary {
         id: JobId::from_random(number),
         user: user.map(str::to_owned),
@@ -187,8 +187,12 @@ pub fn lab_with_jobs() -> FakeDaemon {
     let mut jobs =
         vec![job(0, Some("<i>user"), Some("<i>label".to_owned()), &["gpu1", "gpu2"]), job(1, None, None, &["gpu3"])];
     jobs.extend((1..=60).map(|number| job(1 + number, Some("ada"), Some(format!("sweep-{number}")), &[])));
-    let list = JobList { jobs, silent_hosts: vec!["node4".parse().unwrap()], hides_names: true, ..JobList::default() };
+    JobList { jobs, silent_hosts: vec!["node4".parse().unwrap()], hides_names: true, ..JobList::default() }
+}
+
+/// Four hosts with the jobs of [`job_list`].
+pub fn lab_with_jobs() -> FakeDaemon {
     let hosts =
         (1..=4).map(|number| rows::with_facts(host(number), |facts| SchedulingPolicy::default().add_to_facts(facts)));
-    FakeDaemon::with_behavior(Behavior::WithJobs(Arc::new((table(hosts.collect()), list))))
+    FakeDaemon::with_behavior(Behavior::WithJobs(Arc::new((table(hosts.collect()), job_list()))))
 }

@@ -2,6 +2,9 @@
 
 mod driver;
 pub mod example;
+mod layout;
+pub mod mixed_lab;
+mod questions;
 
 use std::path::Path;
 use std::process::Command;

@@ -1,5 +1,6 @@
 //! `peermon serve`, tested with the programs that consume its output.
 
+mod agreement;
 mod alerts;
 mod http;
 pub mod prometheus;
