@@ -714,10 +714,10 @@ complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l ttl -d 'S
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l server -d 'Send the update to this primary server [default: 127.0.0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l key-file -d 'Sign the update with the TSIG key in FILE' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l local-key -d 'Sign with BIND\'s session key, for `update-policy local` [default file: /run/named/session.key]' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l family -d 'Publish only this address family [default: both]' -r -f -a "4\t''
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l family -d 'Publish only this address family [default: both if most hosts have IPv6, otherwise 4]' -r -f -a "4\t''
 6\t''
 both\t''"
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l only-network -d 'Publish only addresses in these comma-separated networks, such as 130.58.68 or 10.0.0.0/8 [default: valid_ips and this host\'s networks]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l only-network -d 'Publish only addresses in these comma-separated networks, such as 130.58.68 or 10.0.0.0/8 [default: valid_ips, this host\'s networks and, with a cluster key, advertised addresses]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l hysteresis -d 'Keep a published host until its cost exceeds its replacement\'s by PERCENT [default: 15]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l timeout -d 'Limit the whole DNS exchange to this time, from 0.1 to 60 seconds [default: 5]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''

@@ -1,5 +1,6 @@
 //! Sends DNS requests and waits for a valid response. Uses UDP, or TCP for large messages.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
 use std::thread;
@@ -23,6 +24,9 @@ const INITIAL_RETRY_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long to wait for a signed response after an unsigned error, so that a forger cannot win by answering first.
 const SIGNED_RESPONSE_WAIT: Duration = Duration::from_millis(200);
 
+/// The pause between queries to a secondary that may be about to receive a change.
+const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
 /// The largest response that is read. A longer datagram is truncated here and rejected.
 const RESPONSE_SIZE_MAX: usize = 65_535;
 
@@ -45,6 +49,7 @@ pub struct DnsClient {
     edns: EdnsMode,
     rng: SeededRng,
     deadline: Instant,
+    initial_retry_timeout: Duration,
 }
 
 impl DnsClient {
@@ -56,7 +61,30 @@ impl DnsClient {
             Server::Address(address) => vec![*address],
             Server::Name(name, port) => resolve(name, *port, timeout)?,
         };
-        Ok(Self { addresses, address_index: 0, key, edns: EdnsMode::Enabled, rng: SeededRng::new(entropy), deadline })
+        Ok(Self {
+            addresses,
+            address_index: 0,
+            key,
+            edns: EdnsMode::Enabled,
+            rng: SeededRng::new(entropy),
+            deadline,
+            initial_retry_timeout: INITIAL_RETRY_TIMEOUT,
+        })
+    }
+
+    /// A client for *advisory* queries, without whose answers the update can go on. It gets half of the remaining time,
+    /// and repeats a query early enough to survive one lost packet.
+    fn advisory_client(&mut self) -> Self {
+        let now = Instant::now();
+        let timeout = self.deadline.saturating_duration_since(now) / 2;
+        Self {
+            addresses: self.addresses.clone(),
+            key: self.key.clone(),
+            rng: SeededRng::new(self.rng.next_u64()),
+            deadline: now + timeout,
+            initial_retry_timeout: INITIAL_RETRY_TIMEOUT.min(timeout / 2),
+            ..*self
+        }
     }
 
     /// The server address in use.
@@ -82,14 +110,44 @@ impl DnsClient {
 
     /// Fails if the server keeps `owner` in another zone than its supposed one.
     pub fn check_zone(&mut self, owner: &OwnerName) -> Result<(), DnsError> {
-        let response = self.query_records(&owner.to_wire(), Rtype::SOA)?;
+        let response = self.advisory_client().query_records(&owner.to_wire(), Rtype::SOA)?;
         message::check_zone(&response, owner, self.server())
     }
 
     /// Whether `owner` is one of its zone's name servers.
     pub fn is_name_server(&mut self, owner: &OwnerName) -> Result<bool, DnsError> {
-        let response = self.query_records(&owner.zone().to_wire(), Rtype::NS)?;
+        let response = self.advisory_client().query_records(&owner.zone().to_wire(), Rtype::NS)?;
         message::lists_name_server(&response, owner, self.server())
+    }
+
+    /// Whether `records`, which were returned for `owner`, come from a wildcard. A nonexistent name below it then has
+    /// them too.
+    pub fn is_wildcard(&mut self, owner: &OwnerName, records: &AddressRecordSets) -> Result<bool, DnsError> {
+        let Some(child) = owner.nonexistent_subdomain() else { return Ok(false) };
+        match self.read_addresses(&child) {
+            Ok(child_records) => Ok(child_records == *records),
+            Err(DnsError::Alias { .. } | DnsError::BelowDname { .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Whether the server at `address` answers for `owner` with authority, but with none of the `expected` addresses.
+    ///
+    /// The queries are unsigned like those of other clients, because a key can select a view. They are repeated while
+    /// there is time, because a secondary gets a change a moment after its primary.
+    pub fn is_missing_at(&mut self, address: IpAddr, owner: &OwnerName, expected: &BTreeSet<IpAddr>) -> bool {
+        let addresses = vec![SocketAddr::new(address, self.server().port())];
+        let mut client = Self { addresses, address_index: 0, key: None, ..self.advisory_client() };
+
+        let mut is_missing = false;
+        while let Ok(records) = client.read_addresses(owner) {
+            if !records.addresses.is_disjoint(expected) {
+                return false;
+            }
+            is_missing = true;
+            thread::sleep(TRANSFER_POLL_INTERVAL.min(client.deadline.saturating_duration_since(Instant::now())));
+        }
+        is_missing
     }
 
     /// Whether the CNAME returned for `owner` comes from a wildcard. In that case a nonexistent name below it returns a
@@ -144,7 +202,7 @@ impl DnsClient {
             });
         }
 
-        let mut retry_timeout = INITIAL_RETRY_TIMEOUT;
+        let mut retry_timeout = self.initial_retry_timeout;
         let mut consecutive_socket_errors = 0;
         // The last invalid reply, which explains a failure better than a timeout does.
         let mut unverified_response = None;

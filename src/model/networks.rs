@@ -44,6 +44,13 @@ impl NetworkList {
         self
     }
 
+    /// Adds single addresses.
+    #[must_use]
+    pub fn with_addresses(mut self, addresses: impl IntoIterator<Item = IpAddr>) -> Self {
+        self.networks.extend(addresses.into_iter().map(|address| IpNet::from(address.to_canonical())));
+        self
+    }
+
     /// Returns whether the list must be rebuilt when the host's addresses change.
     #[must_use]
     pub fn follows_interfaces(&self) -> bool {

@@ -1,14 +1,15 @@
 //! Runs `peermon dns-update` with a fake daemon, and checks its output.
 
 use std::fs::{self, Permissions};
+use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
-use peermon::model::HostView;
+use peermon::model::{DaemonStatus, HostView};
 use peermon::wire::client::HostTable;
 
 use super::command::{Outcome, Sandbox, check_failure};
-use super::fake_daemon::{self, FakeDaemon, table};
+use super::fake_daemon::{self, FakeDaemon, status, table};
 use super::fake_name_server::{Action, Behavior, FakeServer};
 use super::rows::host_with_load;
 
@@ -26,7 +27,9 @@ impl Updater {
         let sandbox = Sandbox::new();
         // Accept the lab's network, since this machine is not in it.
         sandbox.write_valid_ips("10.0.0\n");
-        Self { sandbox, daemon: FakeDaemon::with_hosts(hosts) }
+        let updater = Self { sandbox, daemon: FakeDaemon::with_hosts(hosts.clone()) };
+        updater.set_hosts(hosts);
+        updater
     }
 
     pub fn set_hosts(&self, hosts: Vec<HostView>) {
@@ -34,7 +37,16 @@ impl Updater {
     }
 
     pub fn set_table(&self, table: HostTable) {
-        self.daemon.set_behavior(fake_daemon::Behavior::Table(Box::new(table)));
+        self.set_state(table, status());
+    }
+
+    /// Like [`Self::set_hosts`], in a network with a key.
+    pub fn set_keyed_hosts(&self, hosts: Vec<HostView>) {
+        self.set_state(table(hosts), DaemonStatus { keyed: true, ..status() });
+    }
+
+    pub fn set_state(&self, table: HostTable, status: DaemonStatus) {
+        self.daemon.set_behavior(fake_daemon::Behavior::OldDaemon(Box::new((table, status))));
     }
 
     pub fn run(&self, arguments: &str) -> Outcome {
@@ -69,6 +81,12 @@ pub fn key_block(name: &str, algorithm: &str, secret: &str) -> String {
 pub fn lab_host(number: u8, load: f64) -> HostView {
     let address = [10, 0, 0, number].into();
     HostView { address, addresses: vec![address], ..host_with_load(&format!("node{number}"), load, 8, 64) }
+}
+
+/// Like [`lab_host`], with these addresses. It advertises the first.
+pub fn host_at(number: u8, load: f64, addresses: &[&str]) -> HostView {
+    let addresses: Vec<IpAddr> = addresses.iter().map(|address| address.parse().unwrap()).collect();
+    HostView { address: addresses[0], addresses, ..lab_host(number, load) }
 }
 
 /// Ten hosts, best first. Their loads differ enough that there are no ties.

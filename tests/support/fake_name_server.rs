@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use domain::base::iana::{Opcode, Rcode, TsigRcode};
+use domain::base::iana::{Class, Opcode, Rcode, TsigRcode};
 use domain::base::message_builder::AdditionalBuilder;
 use domain::base::{Message, MessageBuilder, Name, Rtype, Ttl};
 use domain::rdata::tsig::Time48;
@@ -71,6 +71,12 @@ pub struct Behavior {
     pub update_actions: Vec<Action>,
     /// The action for all TCP requests. With `None`, connections are refused.
     pub tcp_action: Option<Action>,
+    /// The addresses of every name, except those that start with an underscore. Updates do not change them.
+    pub addresses: Vec<Ipv4Addr>,
+    /// Their TTL.
+    pub ttl: u32,
+    /// Whether they come from a wildcard, which covers all names but counts for no prerequisite.
+    pub is_wildcard: bool,
 }
 
 impl Behavior {
@@ -82,7 +88,19 @@ impl Behavior {
             query_actions: vec![Action::Correct],
             update_actions: vec![Action::Correct],
             tcp_action: None,
+            // An address that belongs to no known host.
+            addresses: vec![[192, 0, 2, 99].into()],
+            ttl: 30,
+            is_wildcard: false,
         }
+    }
+
+    /// The error for an update that is wrong about whether the name has A records.
+    fn failed_prerequisite(&self, update: &Message<Vec<u8>>) -> Option<Rcode> {
+        let mut prerequisites = update.answer().unwrap().map(Result::unwrap);
+        let requires_none = prerequisites.any(|record| record.rtype() == Rtype::A && record.class() == Class::NONE);
+        let has_none = self.is_wildcard || self.addresses.is_empty();
+        (requires_none != has_none).then_some(if requires_none { Rcode::YXRRSET } else { Rcode::NXRRSET })
     }
 }
 
@@ -233,6 +251,7 @@ impl Responder {
         let action = match action {
             Action::NoEdns(code) if message.opt().is_some() => Action::UnsignedCode(code),
             Action::NoEdns(_) => Action::Correct,
+            Action::Correct if is_update => self.behavior.failed_prerequisite(&message).map_or(action, Action::Code),
             other => other,
         };
         if is_update
@@ -240,7 +259,7 @@ impl Responder {
         {
             self.applied_updates.fetch_add(1, Ordering::SeqCst);
         }
-        let mut response = build_response(&message, action);
+        let mut response = build_response(&self.behavior, &message, action);
         let sign = |mut response: AdditionalBuilder<Vec<u8>>, offset_seconds: i64| {
             if let Some(transaction) = transaction.clone() {
                 transaction.answer(&mut response, now(offset_seconds)).unwrap();
@@ -250,7 +269,7 @@ impl Responder {
         match action {
             Action::Unsigned | Action::UnsignedCode(_) => vec![response.finish()],
             Action::UnsignedCodeThenCorrect(code) => {
-                vec![build_response(&message, Action::Code(code)).finish(), sign(response, 0)]
+                vec![build_response(&self.behavior, &message, Action::Code(code)).finish(), sign(response, 0)]
             }
             Action::ExpiredSignature => vec![sign(response, -3600)],
             Action::ForgedSignature => {
@@ -271,7 +290,7 @@ impl Responder {
             }
             Action::TooShort => vec![bytes[..2].to_vec()],
             Action::ForgedThenCorrect => {
-                let mut forged = build_response(&message, action);
+                let mut forged = build_response(&self.behavior, &message, action);
                 let id = forged.header().id();
                 forged.header_mut().set_id(!id);
                 vec![forged.finish(), sign(response, 0)]
@@ -290,7 +309,7 @@ impl Responder {
 }
 
 /// Builds an unsigned response.
-fn build_response(message: &Message<Vec<u8>>, action: Action) -> AdditionalBuilder<Vec<u8>> {
+fn build_response(behavior: &Behavior, message: &Message<Vec<u8>>, action: Action) -> AdditionalBuilder<Vec<u8>> {
     let code = if let Action::Code(code) | Action::UnsignedCode(code) = action { code } else { Rcode::NOERROR };
     let mut builder = MessageBuilder::new_vec();
     let header = builder.header_mut();
@@ -308,9 +327,11 @@ fn build_response(message: &Message<Vec<u8>>, action: Action) -> AdditionalBuild
         question_builder.push(request_question).unwrap();
     }
     let mut response = question_builder.answer();
-    if request_question.qtype() == Rtype::A && code == Rcode::NOERROR {
-        // An address that belongs to no known host.
-        response.push((request_question.qname(), Ttl::from_secs(30), A::new([192, 0, 2, 99].into()))).unwrap();
+    let has_addresses = behavior.is_wildcard || !request_question.qname().to_string().starts_with('_');
+    if request_question.qtype() == Rtype::A && code == Rcode::NOERROR && has_addresses {
+        for address in &behavior.addresses {
+            response.push((request_question.qname(), Ttl::from_secs(behavior.ttl), A::new(*address))).unwrap();
+        }
     }
     if request_question.qtype() == Rtype::NS && code == Rcode::NOERROR {
         for name in ["ns.other.test", "Ns.lab.test"] {

@@ -26,8 +26,8 @@ const EXAMPLES: &[(&str, &str)] = &[
     ),
     ("peermon dns-update --zone cs.example.edu --dry-run --explain", "Preview the update and explain the ranking"),
     (
-        "* * * * * /usr/local/bin/peermon dns-update --zone cs.example.edu --n 5 2>&1 | logger -t peermon-dns",
-        "Run every minute from a crontab, which needs the full path; peermon-dns.timer runs every 15 seconds",
+        "* * * * * out=$(/usr/local/bin/peermon dns-update --zone cs.example.edu --n 5 2>&1) || echo \"$out\"",
+        "Run every minute from a crontab, and mail only failures; peermon-dns.timer runs every 15 seconds",
     ),
 ];
 
@@ -71,12 +71,12 @@ pub struct DnsUpdateArgs {
     #[arg(long, value_name = "FILE", num_args = 0..=1, require_equals = true, conflicts_with = "key_file")]
     #[arg(default_missing_value = BIND_SESSION_KEY_PATH)]
     pub local_key: Option<PathBuf>,
-    /// Publish only this address family [default: both]
+    /// Publish only this address family [default: both if most hosts have IPv6, otherwise 4]
     #[arg(hide_short_help = true)]
     #[arg(long, ignore_case = true)]
     pub family: Option<FamilyArg>,
-    /// Publish only addresses in these comma-separated networks, such as 130.58.68 or 10.0.0.0/8 [default: valid_ips
-    /// and this host's networks]
+    /// Publish only addresses in these comma-separated networks, such as 130.58.68 or 10.0.0.0/8 [default: valid_ips,
+    /// this host's networks and, with a cluster key, advertised addresses]
     #[arg(hide_short_help = true)]
     #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = NetworkList::parse_line)]
     pub only_network: Vec<IpNet>,

@@ -11,9 +11,8 @@ use crate::os::services;
 /// The default of `max-records-per-type`, since BIND 9.18.28.
 const BIND_RECORDS_PER_TYPE_MAX: usize = 100;
 
-/// The remedy for hosts in other networks. `valid_ips.txt` also limits the daemon's peers, so it must be complete.
-pub(super) const OTHER_NETWORKS_HINT: &str = "to publish hosts in other networks, list all of the lab's subnets, \
-    including this host's own, in valid_ips.txt or with --only-network";
+pub(super) const OTHER_NETWORKS_HINT: &str =
+    "to publish hosts in other networks, list all of the lab's subnets with --only-network";
 
 /// Like [`dns_failure`], for the query that precedes an update. Servers refuse queries for zones that they do not serve.
 pub(super) fn lookup_failure(error: &DnsError, owner: &OwnerName) -> Failure {
@@ -39,6 +38,14 @@ pub(super) fn update_failure(error: &DnsError, change: &AddressChange) -> Failur
         if !change.old_addresses.iter().any(IpAddr::is_ipv6) {
             failure.hint += ", unless you pass --family 4";
         }
+    }
+
+    if matches!(error, DnsError::Refused { code: "REFUSED", .. }) && change.owner.as_str().contains('_') {
+        failure.hint = format!(
+            "BIND's check-names refuses an underscore, so use a name without one, or add 'check-names warn;' to the \
+             zone; besides, {}",
+            failure.hint
+        );
     }
 
     if matches!(error, DnsError::NotAuthoritative { .. }) {

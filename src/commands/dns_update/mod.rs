@@ -7,8 +7,11 @@
 pub mod args;
 mod hints;
 mod key;
+mod networks;
+mod night;
 mod preview;
 mod reserved_names;
+mod views;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -23,16 +26,14 @@ use crate::cli::host_table::is_lone_collector;
 use crate::cli::render::{UNTRUSTED_LINE_CHARS_MAX, excerpt};
 use crate::cli::settings::LoadedSettings;
 use crate::client::HostTable;
-use crate::config::paths::{DaemonPaths, DaemonScope, RuntimeDirs};
+use crate::config::paths::RuntimeDirs;
 use crate::config::seeds::HostAddress;
 use crate::config::values::{Count, Percent, Port, Timeout, Ttl};
-use crate::config::{AllowedFileTypes, valid_ips};
 use crate::dns::{AddressChange, AddressRecordSets, DnsClient, DnsError, NameError, OwnerName, Server, TsigKey, Zone};
-use crate::model::{HostView, NetworkList, is_advertisable};
+use crate::model::{HostView, NetworkList};
 use crate::os::entropy;
 use crate::os::fs::lock::{self, Lock};
 use crate::os::fs::runtime::{self, SocketSetupError};
-use crate::os::net::addresses;
 use crate::os::process::privileges;
 use crate::scheduler::placement::dns_selection::{AddressFamilies, DaemonHealth, DnsSelection, UnreliableTableReason};
 use crate::scheduler::placement::{ExclusionReason, Policy, Ranking};
@@ -61,7 +62,9 @@ struct DnsUpdateOptions {
     owner: OwnerName,
     ttl: u32,
     host_selection: DnsSelection,
+    has_explicit_family: bool,
     server: Server,
+    has_explicit_server: bool,
     timeout: Duration,
 }
 
@@ -110,16 +113,26 @@ fn update(
     }
 
     let ranking = rank_publishable_hosts(&mut options, query, &table, console)?;
+    if ranking.eligible.is_empty() && night::have_workers_shut_down(query, &table) {
+        return Ok(night::keep_records(&options.owner, console));
+    }
     check_enough_hosts(&options, query, &ranking, &table)?;
 
     let mut dns_client = options.dns_client(key)?;
     let records = dns_client.read_addresses(&options.owner).map_err(|error| lookup_failure(&error, &options.owner))?;
     check_zone(&options.owner, &mut dns_client, console)?;
-    update_dns_records(&options, query.policy(), &table, &ranking, records, &mut dns_client, console)
+    let new_addresses = update_dns_records(&options, query, &table, &ranking, records, &mut dns_client, console)?;
+
+    if let Some(new_addresses) = new_addresses
+        && !options.has_explicit_server
+    {
+        views::check_lab_sees(&options.owner, &new_addresses, &table, &mut dns_client)?;
+    }
+    Ok(Exit::Success)
 }
 
-/// Ranks the hosts that can be published, and fails if the table is unreliable. Without `--only-network`, it also
-/// limits `options` to the lab's networks.
+/// Ranks the hosts that can be published, and fails if the table is unreliable. It also limits `options` to the
+/// lab's networks and address families, unless the user chose them.
 fn rank_publishable_hosts<'a>(
     options: &mut DnsUpdateOptions,
     query: &HostQuery,
@@ -128,14 +141,12 @@ fn rank_publishable_hosts<'a>(
 ) -> Result<Ranking<'a>, Failure> {
     let mut ranking = query.rank(table);
     if options.host_selection.networks.is_empty() {
-        // Hosts report their own addresses, which could point outside the lab.
-        let unrestricted = options.host_selection.clone();
-        options.host_selection.networks = known_networks(&query.settings, console);
-        ranking.exclude(&ExclusionReason::OtherNetwork, |host| {
-            is_in_other_network(host, &options.host_selection, &unrestricted)
-        });
+        networks::limit_to_lab(&mut options.host_selection, &mut ranking, query, console)?;
     }
     options.host_selection.exclude_unpublishable_hosts(&mut ranking);
+    if !options.has_explicit_family {
+        options.host_selection.omit_rare_ipv6(&mut ranking);
+    }
     options.host_selection.reorder(query.policy(), &mut ranking);
     console.print_stderr(&query.dns_explanation(&ranking));
 
@@ -146,14 +157,6 @@ fn rank_publishable_hosts<'a>(
         return Err(unreliable_table_error(problem));
     }
     Ok(ranking)
-}
-
-/// Whether the networks of `selection` rule out the advertised address, or all addresses of the requested family.
-fn is_in_other_network(host: &HostView, selection: &DnsSelection, unrestricted: &DnsSelection) -> bool {
-    if is_advertisable(host.address) && !selection.networks.accepts(host.address) {
-        return true;
-    }
-    selection.addresses(host).is_empty() && !unrestricted.addresses(host).is_empty()
 }
 
 fn hosts_in_other_networks<'a>(ranking: &Ranking<'a>) -> Vec<&'a HostView> {
@@ -189,21 +192,21 @@ fn check_zone(owner: &OwnerName, dns_client: &mut DnsClient, console: &Console) 
 }
 
 /// Updates the records if they differ from the selection. If another updater gets there first, reads the records and
-/// chooses the hosts again, for one more attempt.
+/// chooses the hosts again, for one more attempt. Returns the new addresses if the name has changed.
 ///
-/// The server applies the update only if the name has the addresses `before`. Those are the addresses last read
-/// (`current_records`), unless they turn out to come from a wildcard.
+/// The server applies the update only if the name has the addresses last read. If those come from a wildcard, or must
+/// not be replaced, it is told to require that the name itself has no addresses.
 fn update_dns_records(
     options: &DnsUpdateOptions,
-    policy: &Policy,
+    query: &HostQuery,
     table: &HostTable,
     ranking: &Ranking<'_>,
     mut current_records: AddressRecordSets,
     dns_client: &mut DnsClient,
     console: &Console,
-) -> Result<Exit, Failure> {
+) -> Result<Option<BTreeSet<IpAddr>>, Failure> {
     let to_failure = |error: DnsError| dns_failure(&error);
-    let mut before = current_records.addresses.clone();
+    let mut is_wildcard = false;
     let mut previous_attempt_addresses = None;
     let mut attempts = 0;
     loop {
@@ -211,16 +214,15 @@ fn update_dns_records(
             .check_knows_published(&table.hosts, &current_records.addresses)
             .map_err(unreliable_table_error)?;
 
-        let hosts = options.host_selection.choose(policy, &ranking.eligible, &current_records.addresses);
+        let hosts = options.host_selection.choose(query.policy(), &ranking.eligible, &current_records.addresses);
         let after: BTreeSet<_> =
             hosts.iter().flat_map(|ranked| options.host_selection.addresses(ranked.host)).collect();
         if current_records.has_addresses_and_ttl(&after, options.ttl) {
             // Nothing needs to change. After a failed attempt, still report the change: either another updater made the
             // same one, or the reply to ours was lost.
-            if let Some(before) = previous_attempt_addresses {
-                console.notice(change_summary(options, &before, &after, ranking));
-            }
-            return Ok(Exit::Success);
+            let Some(before) = previous_attempt_addresses else { return Ok(None) };
+            console.notice(change_summary(options, &before, &after, ranking));
+            return Ok(Some(after));
         }
 
         if attempts == 0 {
@@ -233,15 +235,20 @@ fn update_dns_records(
             return Err(Failure::new(Exit::Failed, message, hint));
         }
 
+        let may_replace = reserved_names::may_replace(&current_records, options.ttl, query, table);
         let change = AddressChange {
             owner: options.owner.clone(),
-            old_addresses: before,
+            old_addresses: if may_replace && !is_wildcard {
+                current_records.addresses.clone()
+            } else {
+                BTreeSet::new()
+            },
             new_addresses: after,
             ttl: options.ttl,
         };
         if dns_client.apply_address_change(&change).map_err(|error| update_failure(&error, &change))? {
             console.notice(change_summary(options, &current_records.addresses, &change.new_addresses, ranking));
-            return Ok(Exit::Success);
+            return Ok(Some(change.new_addresses));
         }
 
         let latest_records = dns_client.read_addresses(&options.owner).map_err(to_failure)?;
@@ -249,9 +256,12 @@ fn update_dns_records(
             // A CNAME that came from a wildcard would not have failed the prerequisite.
             return Err(to_failure(DnsError::Alias { name: options.owner.to_string(), target }));
         }
-        // If the prerequisite failed although the records are unchanged, they come from a wildcard (RFC 4592). The next
-        // attempt then requires that the name itself has no addresses.
-        before = if latest_records == current_records { BTreeSet::new() } else { latest_records.addresses.clone() };
+        if latest_records == current_records && !may_replace {
+            return Err(reserved_names::in_use_error(&options.owner, &current_records));
+        }
+
+        // If the prerequisite failed although the records are unchanged, they come from a wildcard (RFC 4592).
+        is_wildcard = latest_records == current_records;
         previous_attempt_addresses = Some(std::mem::replace(&mut current_records, latest_records).addresses);
         attempts += 1;
     }
@@ -293,7 +303,9 @@ impl DnsUpdateOptions {
                 families,
                 networks: NetworkList::new(args.only_network.clone()),
             },
+            has_explicit_family: args.family.is_some(),
             server: resolve_server(args, settings)?,
+            has_explicit_server: args.server.is_some() || files.server.is_some(),
             timeout: args.timeout.unwrap_or(Timeout::DEFAULT).0,
         })
     }
@@ -301,21 +313,6 @@ impl DnsUpdateOptions {
     fn dns_client(&self, key: Option<TsigKey>) -> Result<DnsClient, Failure> {
         DnsClient::new(&self.server, key, self.timeout, entropy::random_u64()).map_err(|error| dns_failure(&error))
     }
-}
-
-/// The lab's networks: those in `valid_ips` and those of this host's interfaces.
-fn known_networks(settings: &LoadedSettings, console: &Console) -> NetworkList {
-    let default_path = |scope| Some(DaemonPaths::for_scope(scope, &settings.environment)?.valid_ips);
-    let user_allowlist_path = default_path(DaemonScope::User).filter(|path| path.exists());
-    let path =
-        settings.files.gossip.valid_ips.clone().or(user_allowlist_path).or_else(|| default_path(DaemonScope::System));
-
-    let allowed_networks = path.map(|path| valid_ips::read(&path, AllowedFileTypes::Any)).transpose();
-    let allowed_networks = allowed_networks.unwrap_or_else(|error| {
-        console.warn(format_args!("publishing only hosts on this host's networks: {error}"));
-        None
-    });
-    allowed_networks.map(|(list, _)| list).unwrap_or_default().with_interfaces(addresses::interface_subnets())
 }
 
 fn resolve_owner_name(args: &DnsUpdateArgs, settings: &LoadedSettings, zone: &Zone) -> Result<OwnerName, Failure> {

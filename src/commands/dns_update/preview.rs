@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::args::DnsUpdateArgs;
-use super::hints::{OTHER_NETWORKS_HINT, lookup_failure};
-use super::{DnsUpdateOptions, key, reserved_names};
+use super::hints::{OTHER_NETWORKS_HINT, dns_failure, lookup_failure};
+use super::{DnsUpdateOptions, key, night, reserved_names};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
@@ -32,9 +32,12 @@ pub(super) fn run(
     }
 
     let ranking = super::rank_publishable_hosts(&mut options, query, &table, console)?;
+    if ranking.eligible.is_empty() && night::have_workers_shut_down(query, &table) {
+        return Ok(night::keep_records(&options.owner, console));
+    }
     check_enough_hosts(&options, query, &ranking, &table, console)?;
 
-    let is_server_configured = args.server.is_some() || query.settings.files.dns.server.is_some() || key.is_some();
+    let is_server_configured = options.has_explicit_server || key.is_some();
     let mut dns_client = options.dns_client(key)?;
     let current = match dns_client.read_addresses(&options.owner) {
         Ok(current) => current,
@@ -68,8 +71,16 @@ pub(super) fn run(
     }
 
     reserved_names::check(&options.owner, &current.addresses, &table, &mut dns_client, console)?;
-    let change =
-        AddressChange { owner: options.owner, old_addresses: current.addresses, new_addresses, ttl: options.ttl };
+
+    // A real run learns of a wildcard from the server's reply to its update.
+    let is_wildcard = !current.addresses.is_empty()
+        && dns_client.is_wildcard(&options.owner, &current).map_err(|error| dns_failure(&error))?;
+    if !is_wildcard && !reserved_names::may_replace(&current, options.ttl, query, &table) {
+        return Err(reserved_names::in_use_error(&options.owner, &current));
+    }
+
+    let old_addresses = if is_wildcard { BTreeSet::new() } else { current.addresses };
+    let change = AddressChange { owner: options.owner, old_addresses, new_addresses, ttl: options.ttl };
     console.print(&nsupdate_script(&change, dns_client.server()))?;
     Ok(Exit::Success)
 }

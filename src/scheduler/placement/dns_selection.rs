@@ -90,6 +90,40 @@ impl DnsSelection {
         }
     }
 
+    /// Also allows the advertised addresses of the eligible hosts, outside [`Self::networks`].
+    ///
+    /// Users may be unable to reach a private address, so it is allowed only if no host offers a public one instead.
+    /// A public IPv6 address does not replace a private IPv4 address, because many clients lack IPv6.
+    pub fn allow_advertised_addresses(&mut self, ranking: &Ranking<'_>) {
+        let advertised: Vec<IpAddr> =
+            ranking.eligible.iter().map(|ranked| ranked.host.address.to_canonical()).collect();
+
+        let widest = Self { networks: self.networks.clone().with_addresses(advertised.clone()), ..self.clone() };
+        let mut candidates = ranking.clone();
+        widest.exclude_unpublishable_hosts(&mut candidates);
+        let offered = candidates.eligible.iter().flat_map(|ranked| widest.addresses(ranked.host));
+        let public: Vec<IpAddr> = offered.filter(|address| !is_private(*address)).collect();
+
+        let has_public_ipv4 = public.iter().any(IpAddr::is_ipv4);
+        let allowed = advertised.into_iter().filter(|address| {
+            let has_alternative = if address.is_ipv4() { has_public_ipv4 } else { !public.is_empty() };
+            !is_private(*address) || !has_alternative
+        });
+        self.networks = self.networks.clone().with_addresses(allowed);
+    }
+
+    /// Limits the name to IPv4 unless most eligible hosts have distinct IPv6 addresses, and excludes the hosts that this
+    /// leaves without an address. Dual-stack clients prefer IPv6, so a few AAAA records would get all their logins.
+    pub fn omit_rare_ipv6(&mut self, ranking: &mut Ranking<'_>) {
+        // Daemons that share their addresses count as one host.
+        let hosts: BTreeSet<Vec<IpAddr>> = ranking.eligible.iter().map(|ranked| self.addresses(ranked.host)).collect();
+        let ipv6_addresses: BTreeSet<&IpAddr> = hosts.iter().flatten().filter(|address| address.is_ipv6()).collect();
+        if ipv6_addresses.len() * 2 <= hosts.len() {
+            self.families = AddressFamilies::V4;
+            self.exclude_unpublishable_hosts(ranking);
+        }
+    }
+
     /// The hosts that the name should point to, given the currently `published` addresses.
     ///
     /// These are the steps under the `balanced` policy. They use the costs of [`super::rank()`], where lower is better.
@@ -204,6 +238,14 @@ impl DnsSelection {
             Policy::Cpu { .. } | Policy::Memory { .. } => cost <= max_tied_cost,
             Policy::Random => true,
         }
+    }
+}
+
+/// Whether `address` is not routed on the internet (RFC 1918, RFC 6598 and RFC 4193).
+fn is_private(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(v4) => v4.is_private() || matches!(v4.octets(), [100, 64..=127, ..]),
+        IpAddr::V6(v6) => v6.is_unique_local(),
     }
 }
 

@@ -1,6 +1,9 @@
 //! Error responses: each has its own message, hint and exit code, and changes no records.
 
+use std::time::Duration;
+
 use domain::base::iana::Rcode;
+use peermon::dns::{DnsClient, OwnerName, Server};
 
 use crate::command::check_failure;
 use crate::support::dns_update::{Updater, check_changed, check_fails, lab_host, on_queries, on_updates, run_with_key};
@@ -99,7 +102,9 @@ fn truncated_response_is_retried_over_tcp() {
 #[test]
 fn conflicting_update_is_retried_once() {
     for code in [Rcode::NXRRSET, Rcode::YXRRSET] {
-        let behavior = Behavior { update_actions: vec![Action::Code(code), Action::Correct], ..Behavior::correct() };
+        // Unchanged records after a failed prerequisite mean a wildcard.
+        let update_actions = vec![Action::Code(code), Action::Correct];
+        let behavior = Behavior { update_actions, is_wildcard: true, ..Behavior::correct() };
         let (outcome, server) = run_with_key(behavior, "-n 1");
         check_changed(&outcome, "added 10.0.0.1 (node1)");
         assert_eq!(server.request_counts(), (6, 2));
@@ -111,5 +116,33 @@ fn conflicting_update_is_retried_once() {
             "another host updates",
         );
         assert_eq!((server.request_counts().1, server.applied_updates()), (2, 0));
+    }
+}
+
+#[test]
+fn refused_underscore_names_check_names() {
+    let refusing = || on_updates(Action::Code(Rcode::REFUSED));
+    check_failure(&run_with_key(refusing(), "--name cs_lab").0, 6, "(REFUSED)", "check-names");
+    assert!(!run_with_key(refusing(), "--name cs-lab").0.stderr.contains("check-names"));
+}
+
+#[test]
+fn only_authority_shows_missing_addresses() {
+    let owner = OwnerName::parse("peermon", &"lab.test".parse().unwrap()).unwrap();
+    let no_name = Action::Code(Rcode::NXDOMAIN);
+    for (query_actions, address, is_missing) in [
+        (vec![no_name], "192.0.2.99", true),
+        (vec![Action::Correct], "10.0.0.2", true),
+        (vec![Action::Correct], "192.0.2.99", false),
+        // A secondary that gets the change late.
+        (vec![no_name, no_name, Action::Correct], "192.0.2.99", false),
+        (vec![Action::NotAuthoritative], "10.0.0.2", false),
+        (vec![Action::Code(Rcode::REFUSED)], "10.0.0.2", false),
+        (vec![Action::NoResponse], "10.0.0.2", false),
+    ] {
+        let server = FakeServer::start(Behavior { query_actions: query_actions.clone(), ..Behavior::correct() });
+        let mut client = DnsClient::new(&Server::Address(server.address), None, Duration::from_secs(4), 1).unwrap();
+        let addresses = ["10.0.0.1", address].map(|address| address.parse().unwrap()).into();
+        assert_eq!(client.is_missing_at(server.address.ip(), &owner, &addresses), is_missing, "{query_actions:?}");
     }
 }

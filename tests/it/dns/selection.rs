@@ -1,9 +1,9 @@
 //! Host selection options have the same meaning as in other commands.
 
 use peermon::facts::{Drain, HostFacts};
-use peermon::model::{HostView, NetworkList};
-use peermon::os::net::addresses::interface_subnets;
+use peermon::model::HostView;
 
+use super::addresses::foreign_prefix;
 use crate::command::check_failure;
 use crate::support::dns_update::{Updater, check_changed, lab_host};
 use crate::support::fake_name_server::{Behavior, FakeServer};
@@ -88,17 +88,10 @@ fn explanation_starts_with_published_host() {
     }
 }
 
-/// The prefix of a /24 that this machine is not in. `dns-update` also accepts the subnets of the real interfaces.
-fn foreign_network() -> &'static str {
-    let local_networks = NetworkList::default().with_interfaces(interface_subnets());
-    let mut prefixes = ["198.51.100", "203.0.113", "100.64.0"].into_iter();
-    prefixes.find(|prefix| !local_networks.accepts(format!("{prefix}.7").parse().unwrap())).unwrap()
-}
-
 #[test]
 fn hosts_outside_known_subnets_are_excluded_by_default() {
     let server = FakeServer::start(Behavior::correct());
-    let network = foreign_network();
+    let network = foreign_prefix(&["198.51.100.", "203.0.113.", "100.64.0."]).trim_end_matches('.');
     let foreign_address = format!("{network}.7").parse().unwrap();
     // This host also advertises an address in the lab's network, which it may not own.
     let foreign_host = HostView {
@@ -117,7 +110,7 @@ fn hosts_outside_known_subnets_are_excluded_by_default() {
     check_changed(&run(""), &format!("10.0.0.2 (node2), {foreign_address} (node7)"));
     updater.set_hosts(vec![foreign_host]);
     updater.sandbox.write_valid_ips("");
-    check_failure(&run(""), 4, "no host is eligible (excluded: 1 in other networks)", "valid_ips.txt");
+    check_failure(&run(""), 4, "no host is eligible (excluded: 1 in other networks)", "--only-network");
 }
 
 #[test]

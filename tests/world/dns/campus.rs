@@ -3,7 +3,7 @@
 use peermon::model::{HostState, HostView};
 
 use super::server::Server;
-use super::{Updater, check_changed, check_quiet, lab_host, lab_hosts};
+use super::{Updater, check_changed, check_quiet, host_at, lab_host, lab_hosts};
 use crate::command::{Outcome, binary, check_failure};
 use crate::jobs::lab::run_on_network;
 use crate::machine::Machine;
@@ -54,7 +54,7 @@ fn hosts_in_other_networks_are_reported() {
     let dead_host = HostView { state: HostState::Dead, ..lab_host(4, 0.0) };
     let updater = Updater::with_hosts(vec![lab_host(1, 0.0), distant_host(2), distant_host(3), dead_host]);
     let run = |options: &str| updater.run(&format!("--zone lab.test -n 3 --server {} {options}", server.address()));
-    let remedy = "including this host's own, in valid_ips.txt";
+    let remedy = "list all of the lab's subnets with --only-network";
     let check_preview = || {
         let stderr = run("--dry-run").expect_success().stderr;
         for text in ["node2 (198.51.100.2)", "node3 (198.51.100.3)", remedy] {
@@ -78,6 +78,73 @@ fn hosts_in_other_networks_are_reported() {
 }
 
 #[test]
+fn key_admits_other_subnets() {
+    let Some(server) = start_bind(&["lab.test"]) else { return skip::because("named is not installed") };
+    let updater = Updater::with_hosts(lab_hosts());
+    updater.set_keyed_hosts(vec![lab_host(1, 30.0), distant_host(2), distant_host(3)]);
+
+    check_changed(&updater.run(&format!("--zone lab.test -n 2 --server {}", server.address())), "added");
+    assert_eq!(server.record_set("peermon.lab.test A"), ["198.51.100.2", "198.51.100.3"].map(String::from).into());
+}
+
+#[test]
+fn lone_aaaa_record_is_removed() {
+    let Some(server) = start_bind(&["lab.test"]) else { return skip::because("named is not installed") };
+    let dual_stack = host_at(1, 0.0, &["10.0.0.1", "2001:db8::1"]);
+    let updater = Updater::with_hosts(vec![dual_stack, lab_host(2, 0.0), lab_host(3, 0.0)]);
+    updater.sandbox.write_valid_ips("10.0.0\n2001:db8::/32\n");
+    let run = |options: &str| updater.run(&format!("--zone lab.test -n 3 --server {} {options}", server.address()));
+
+    check_changed(&run("--family both"), "2001:db8::1");
+    check_changed(&run(""), "removed 2001:db8::1");
+    assert_eq!(server.record_set("peermon.lab.test A"), super::addresses(&[1, 2, 3]));
+    assert!(server.dig("peermon.lab.test AAAA").is_empty());
+    check_quiet(&run(""));
+}
+
+#[test]
+fn update_of_wrong_view_fails() {
+    if !skip::unless_installed(&["/usr/sbin/named"]) {
+        run_on_network(concat!(include_str!("views.bash"), "wrong_view"));
+    }
+}
+
+#[test]
+fn harmless_views_are_accepted() {
+    if !skip::unless_installed(&["/usr/sbin/named"]) {
+        run_on_network(concat!(include_str!("views.bash"), "harmless_views"));
+    }
+}
+
+#[test]
+fn only_clean_night_is_silent() {
+    if !skip::unless_installed(&["/usr/sbin/named"]) {
+        run_on_network(concat!(include_str!("named.bash"), include_str!("night.bash")));
+    }
+}
+
+#[test]
+fn update_passes_firewall_that_drops_ns_queries() {
+    if !skip::unless_installed(&["/usr/sbin/named", "/usr/sbin/nft"]) {
+        run_on_network(concat!(include_str!("named.bash"), include_str!("dropped_queries.bash")));
+    }
+}
+
+#[test]
+fn underscore_hint_works() {
+    let zones = r#"zone "lab.test" { type primary; file "{D}/lab.test.db"; allow-update { 127.0.0.1; }; };
+        zone "lax.test" { type primary; file "{D}/lax.test.db"; allow-update { 127.0.0.1; }; check-names warn; };"#;
+    let Some(server) = Server::bind(zones, &["lab.test", "lax.test"]) else {
+        return skip::because("named is not installed");
+    };
+    let updater = Updater::with_hosts(lab_hosts());
+    let run = |zone: &str| updater.run(&format!("--zone {zone} --name cs_lab --server {}", server.address()));
+
+    check_failure(&run("lab.test"), 6, "(REFUSED)", "'check-names warn;'");
+    check_changed(&run("lax.test"), "added");
+}
+
+#[test]
 fn unlisted_ipv6_subnet_is_reported() {
     let Some(server) = start_bind(&["lab.test"]) else { return skip::because("named is not installed") };
     let mut host = lab_host(1, 0.0);
@@ -85,7 +152,7 @@ fn unlisted_ipv6_subnet_is_reported() {
     let updater = Updater::with_hosts(vec![host]);
     let run = |options: &str| updater.run(&format!("--zone lab.test --server {} {options}", server.address()));
 
-    check_failure(&run("--family 6"), 4, "1 in other networks", "valid_ips.txt");
+    check_failure(&run("--family 6"), 4, "1 in other networks", "--only-network");
     check_changed(&run(""), "added 10.0.0.1 (node1)\n");
 }
 

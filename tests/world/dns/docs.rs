@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use peermon::config::FileSettings;
-use peermon::model::HostView;
+use peermon::model::{HostState, HostView};
 
 use super::server::{Server, is_installed};
 use super::{SECRET, Updater, addresses, check_changed, key_block, lab_hosts};
@@ -81,9 +81,9 @@ fn documented_small_zone_works() {
     updater.write_private_file("dns.key", &key);
 
     let records = code_blocks("text").into_iter().find(|block| block.contains("CNAME")).unwrap();
-    let apex = "$TTL 30\n@ SOA ns.cs.example.edu. root 1 60 60 60 1\n@ NS ns.cs.example.edu.\n";
+    let apex = code_blocks("text").into_iter().find(|block| block.contains(" SOA ")).unwrap();
     let main_zone = updater.write_private_file("main.db", &format!("{apex}ns A 127.0.0.1\n{records}"));
-    let small_zone = updater.write_private_file("small.db", apex);
+    let small_zone = updater.write_private_file("small.db", &apex);
     let zones = format!(
         "zone cs.example.edu {{ type primary; file {main_zone:?}; }};
          zone best.cs.example.edu {{ type primary; file {small_zone:?};
@@ -118,7 +118,7 @@ fn check_crontab_mails_only_failures(updater: &Updater, path: &str) {
     let mut cron = updater.sandbox.program("sh", "-c");
     cron.arg(line.trim_start_matches("* ")).env("PATH", path);
 
-    updater.set_hosts(vec![HostView { collector: true, ..super::lab_host(1, 0.0) }]);
+    updater.set_hosts(vec![HostView { state: HostState::Dead, ..super::lab_host(1, 0.0) }]);
     let mail = Outcome::from(cron.output().unwrap()).stdout;
     assert_eq!(mail.matches("no host is eligible").count(), 1, "{mail}");
     assert!(mail.starts_with("status "), "{mail}");

@@ -21,7 +21,7 @@ use peermon::wire::client::HostTable;
 
 use crate::command::{Outcome, check_failure};
 use crate::fake_daemon::{Behavior, table};
-use crate::support::dns_update::{SECRET, Updater, check_changed, key_block, lab_host, lab_hosts};
+use crate::support::dns_update::{SECRET, Updater, check_changed, host_at, key_block, lab_host, lab_hosts};
 
 /// A script that stands in for BusyBox's `timeout`, which lacks most of the GNU options.
 const MINIMAL_TIMEOUT: &str = r#"case $1 in -*) exit 1 ;; esac; exec /usr/bin/timeout "$@""#;
@@ -82,7 +82,6 @@ fn check_never_emptied(updater: &Updater, arguments: &str, assert_unchanged: imp
     for (bad_table, message, hint) in [
         (map_hosts(&state(HostState::Dead)), "no host is eligible (excluded: 10 dead)", "--explain"),
         (map_hosts(&state(HostState::Suspect)), "no host is eligible (excluded: 10 suspect)", "--explain"),
-        (map_hosts(&state(HostState::Left)), "no host is eligible (excluded: 10 left)", "--explain"),
         (map_hosts(&collector), "no host is eligible (excluded: 10 collector)", "--explain"),
         (
             map_hosts(&|host| HostView { load1_hundredths: None, ..host }),
@@ -105,6 +104,10 @@ fn check_never_emptied(updater: &Updater, arguments: &str, assert_unchanged: imp
         check_failure(&updater.run(arguments), 4, message, hint);
         assert_unchanged();
     }
+    updater.set_table(map_hosts(&state(HostState::Left)));
+    check_quiet(&updater.run(arguments));
+    assert_unchanged();
+
     updater.daemon.set_behavior(Behavior::Table(Box::new(good_table)));
     let min = updater.run(&format!("{arguments} --min 11"));
     check_failure(&min, 4, "10 hosts are eligible, fewer than --min 11", "--explain");

@@ -1,9 +1,9 @@
-//! With a key for the whole zone, each name server lets peermon replace any name.
+//! With a key for the whole zone, each name server would let peermon replace any name.
 
 use peermon::model::HostView;
 
 use super::server::Server;
-use super::{SECRET, Updater, addresses, check_changed, check_quiet, key_block, lab_host, lab_hosts};
+use super::{SECRET, Updater, addresses, check_changed, check_quiet, host_at, key_block, lab_host, lab_hosts};
 use crate::command::check_failure;
 use crate::skip;
 
@@ -16,21 +16,29 @@ fn collector(name: &str, address: [u8; 4]) -> HostView {
 /// The collector `other` has its address in the zone, and a wildcard points at the collector `gate`.
 fn check_reserved_names(server: &Server) {
     let collectors = vec![collector("other", [192, 0, 2, 7]), collector("gate", [192, 0, 2, 8])];
-    let updater = Updater::with_hosts([lab_hosts(), collectors].concat());
+    let members = vec![host_at(11, 90.0, &["192.0.2.21"]), host_at(12, 90.0, &["192.0.2.22"])];
+    let updater = Updater::with_hosts([lab_hosts(), collectors, members.clone()].concat());
     let key = updater.write_key("k", "hmac-sha256", SECRET);
     let options = format!("--zone lab.test -n 2 --server {} --key-file {}", server.address(), key.display());
     let run = |arguments: &str| updater.run(&format!("{options} {arguments}"));
 
     let before = server.records("lab.test");
-    for (name, message) in [("ns", "is a name server"), ("other", "is the name of a collector")] {
+    for (name, message) in [
+        ("ns", "is a name server"),
+        ("other", "is the name of a collector"),
+        ("www", "addresses: 192.0.2.80"),
+        ("www6", "addresses: 2001:db8::80"),
+        ("member", "addresses: 192.0.2.21"),
+    ] {
         check_failure(&run(&format!("--name {name}")), 2, message, "--name");
         check_failure(&run(&format!("--name {name} --dry-run")), 2, message, "--name");
     }
     assert_eq!(server.records("lab.test"), before);
 
     // `other` is a retired host now.
-    updater.set_hosts([lab_hosts(), vec![collector("gate", [192, 0, 2, 8])]].concat());
-    for name in ["new.lab.test", "new.wild2.lab.test", "other.lab.test"] {
+    updater.set_hosts([lab_hosts(), members, vec![collector("gate", [192, 0, 2, 8])]].concat());
+    for name in ["new.lab.test", "new.wild2.lab.test", "new.wild3.lab.test", "other.lab.test", "robin.lab.test"] {
+        run(&format!("--name {name} --dry-run")).expect_success();
         check_changed(&run(&format!("--name {name}")), "added 10.0.0.1");
         assert_eq!(server.record_set(&format!("{name} A")), addresses(&[1, 2]));
         check_quiet(&run(&format!("--name {name}")));

@@ -35,6 +35,12 @@ branch IN DNAME other.test.
 other IN A 192.0.2.7
 login IN NS other
 *.wild2 IN A 192.0.2.8
+*.wild3 3600 IN A 192.0.2.8
+www 3600 IN A 192.0.2.80
+www6 3600 IN AAAA 2001:db8::80
+member 3600 IN A 192.0.2.21
+robin 3600 IN A 192.0.2.21
+robin 3600 IN A 192.0.2.22
 ";
 
 /// The schema of the PowerDNS database.

@@ -59,10 +59,8 @@ for desktop in "${DESKTOPS[@]}"; do add_desktop "$desktop"; done
 eventually knows_all_desktops
 
 on server systemctl start peermon-dns.timer
-eventually journal_has 'excluded: 6 in other networks'
-printf '%s\n' "$NET" "$FAR_NET" >"$SERVER_ROOT/etc/peermon/valid_ips.txt"
-on server systemctl reload peermon
 eventually has_six_except none
+omits 'other networks' journal
 dig +noall +answer "@$NET.1" peermon.cs.example.edu | awk '$2 != 5 { exit 1 }'
 
 # A class arrives between two updates, and the name moves to the other half of the lab.

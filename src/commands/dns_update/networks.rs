@@ -1,0 +1,61 @@
+//! Decides which addresses may be published without `--only-network`. Hosts report their own addresses, which could
+//! point outside the lab.
+
+use crate::cli::console::Console;
+use crate::cli::exit::Failure;
+use crate::cli::host_query::HostQuery;
+use crate::cli::settings::LoadedSettings;
+use crate::client::Client;
+use crate::config::paths::{DaemonPaths, DaemonScope};
+use crate::config::{AllowedFileTypes, valid_ips};
+use crate::model::{HostView, NetworkList, is_advertisable};
+use crate::os::net::addresses;
+use crate::scheduler::placement::dns_selection::DnsSelection;
+use crate::scheduler::placement::{ExclusionReason, Ranking};
+
+/// Limits `selection` to the known networks, and excludes the hosts that this rules out.
+///
+/// In a network with a key, gossip has verified each host's advertised address, so that may be in any network. In an
+/// open network, a host that advertises an address elsewhere may be a stranger, and none of its addresses is published.
+pub(super) fn limit_to_lab(
+    selection: &mut DnsSelection,
+    ranking: &mut Ranking<'_>,
+    query: &HostQuery,
+    console: &Console,
+) -> Result<(), Failure> {
+    let unrestricted = selection.clone();
+    selection.networks = known_networks(&query.settings, console);
+
+    if ranking.eligible.iter().any(|ranked| is_outside(ranked.host, &selection.networks)) {
+        let status = query.settings.request(&query.daemon, Client::status)?.reply;
+        if status.keyed {
+            selection.allow_advertised_addresses(ranking);
+        } else {
+            ranking.exclude(&ExclusionReason::OtherNetwork, |host| is_outside(host, &selection.networks));
+        }
+    }
+
+    ranking.exclude(&ExclusionReason::OtherNetwork, |host| {
+        selection.addresses(host).is_empty() && !unrestricted.addresses(host).is_empty()
+    });
+    Ok(())
+}
+
+fn is_outside(host: &HostView, networks: &NetworkList) -> bool {
+    is_advertisable(host.address) && !networks.accepts(host.address)
+}
+
+/// The *known networks*: those in `valid_ips` and those of this host's interfaces.
+fn known_networks(settings: &LoadedSettings, console: &Console) -> NetworkList {
+    let default_path = |scope| Some(DaemonPaths::for_scope(scope, &settings.environment)?.valid_ips);
+    let user_allowlist_path = default_path(DaemonScope::User).filter(|path| path.exists());
+    let path =
+        settings.files.gossip.valid_ips.clone().or(user_allowlist_path).or_else(|| default_path(DaemonScope::System));
+
+    let allowed_networks = path.map(|path| valid_ips::read(&path, AllowedFileTypes::Any)).transpose();
+    let allowed_networks = allowed_networks.unwrap_or_else(|error| {
+        console.warn(format_args!("publishing only hosts on this host's networks: {error}"));
+        None
+    });
+    allowed_networks.map(|(list, _)| list).unwrap_or_default().with_interfaces(addresses::interface_subnets())
+}
