@@ -6,7 +6,7 @@ use std::process::Command;
 
 use super::server::Server;
 use super::{SECRET, Updater, check_changed, key_block, lab_hosts};
-use crate::command::{Sandbox, binary};
+use crate::command::{Outcome, Sandbox, binary};
 use crate::skip;
 
 /// The highest acceptable exposure level in `systemd-analyze security`.
@@ -109,14 +109,20 @@ fn timer_and_cron_publish_using_settings_file() {
     check_changed(&updater.sandbox.run(exec_start), "peermon.cs.example.edu: added 10.0.0.1 (node1), 10.0.0.2 (node2)");
 
     updater.set_hosts(lab_hosts().split_off(5));
-    let log = run_cron_job(&updater.sandbox, &binary());
+    let CronOutput { log, mail } = run_cron_job(&updater.sandbox, &binary());
+    assert_eq!(mail, "");
     assert!(log.starts_with("-t peermon-dns\npeermon dns-update: peermon.cs.example.edu: added 10.0.0.6"), "{log}");
     assert_eq!(server.record_set("peermon.cs.example.edu A"), super::addresses(&[6, 7]));
 }
 
-/// Runs the packaged cron job once with `program` as peermon, and returns what it logged. Pauses are logged instead of
-/// taken, and the time limit is 5 s.
-fn run_cron_job(sandbox: &Sandbox, program: &Path) -> String {
+struct CronOutput {
+    log: String,
+    mail: String,
+}
+
+/// Runs the packaged cron job once with `program` as peermon. Pauses are logged instead of taken, and the time limit
+/// is 5 s.
+fn run_cron_job(sandbox: &Sandbox, program: &Path) -> CronOutput {
     // A cron line has five time fields, a user and a shell command.
     let cron = read_packaged("cron/peermon-dns");
     let line = cron.lines().find(|line| line.starts_with('*')).unwrap();
@@ -128,14 +134,14 @@ fn run_cron_job(sandbox: &Sandbox, program: &Path) -> String {
     let home = sandbox.home.path();
     let mut shell = sandbox.program("sh", "-c");
     shell.arg(line).env("PATH", format!("{}:/usr/bin:/bin", home.display()));
-    super::check_quiet(&shell.output().unwrap().into());
-    fs::read_to_string(home.join("log")).unwrap()
+    let outcome = Outcome::from(shell.output().unwrap()).expect_success();
+    CronOutput { log: fs::read_to_string(home.join("log")).unwrap(), mail: outcome.stdout + &outcome.stderr }
 }
 
 #[test]
 fn cron_job_repeats_only_after_success() {
     let sandbox = Sandbox::new();
-    let log_of = |script| run_cron_job(&sandbox, &sandbox.write_script("updater", script));
+    let log_of = |script| run_cron_job(&sandbox, &sandbox.write_script("updater", script)).log;
 
     assert_eq!(log_of("echo run"), "-t peermon-dns\nrun\npause 15\nrun\npause 15\nrun\npause 15\nrun\n");
     assert_eq!(log_of("echo error >&2; exit 7"), "-t peermon-dns\nerror\nexit status 7\n");
@@ -143,10 +149,21 @@ fn cron_job_repeats_only_after_success() {
 }
 
 #[test]
+fn cron_job_mails_only_failures() {
+    let sandbox = Sandbox::new();
+    let mail_of = |script| run_cron_job(&sandbox, &sandbox.write_script("updater", script)).mail;
+
+    assert_eq!(mail_of("echo added >&2"), "");
+    assert_eq!(mail_of("echo error >&2; exit 4"), "error\nexit status 4\n");
+    // Nobody reads the mail of the job's own account.
+    assert!(read_packaged("cron/peermon-dns").contains("\nMAILTO=root\n"));
+}
+
+#[test]
 fn cron_job_works_with_minimal_timeout() {
     let sandbox = Sandbox::new();
     sandbox.write_script("timeout", super::MINIMAL_TIMEOUT);
-    let log = run_cron_job(&sandbox, &sandbox.write_script("updater", "echo run"));
+    let log = run_cron_job(&sandbox, &sandbox.write_script("updater", "echo run")).log;
     assert_eq!(log.matches("run\n").count(), 4, "{log}");
 }
 

@@ -72,3 +72,8 @@ fn users_own_key_is_restricted() {
 fn unreadable_key_may_be_name_servers() {
     check_scenario("name_server_key_given_to_daemon");
 }
+
+#[test]
+fn readme_line_works_in_crontab() {
+    check_scenario("readme_line_in_crontab");
+}

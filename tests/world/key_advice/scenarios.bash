@@ -43,6 +43,23 @@ everything_works() {
     grep -q '^ *ok  *files' "$OUTPUT"
 }
 
+# The README's line, with its setting for the key, in the environment of root's crontab. cron mails any output.
+readme_line_in_crontab() {
+    local readme='/mnt/the source/README.md' line job
+    line=$(grep '^peermon dns-update' "$readme" | sed s/cs.example.edu/lab.test/)
+    job=$(grep -o 'out=[^`]*LINE[^`]*' "$readme")
+    job=(env -i HOME=/root PATH=/usr/bin:/bin sh -c "${job/LINE/$line}")
+    as_ada "$INSTALL --links"
+    eventually as_ada 'peermon query'
+
+    sed -i /dns.key/d /etc/peermon/peermon.toml
+    "${job[@]}" | grep -q REFUSED
+
+    as_ada "$(grep -o 'sudo peermon settings set dns[^`]*' "$readme")"
+    same "$("${job[@]}" 2>&1)" ''
+    same "$(dig +short @127.0.0.1 peermon.lab.test)" 10.9.8.7
+}
+
 cron_job_of_root() {
     damage $DNS_KEY root 600
     sed -i 's/\* peermon-dns /* root /' /etc/cron.d/peermon-dns
