@@ -10,6 +10,8 @@ use crate::config::valid_ips::ValidIpsError;
 use crate::os::fs::key_access::{KeyKind, TrustedOwners};
 use crate::os::shell;
 
+const ENCODING_HINT: &str = "choose that encoding in your editor, or convert the file with iconv";
+
 /// The next step for invalid settings.
 pub(crate) fn settings_error_hint(error: &DaemonSettingsError) -> String {
     match error {
@@ -18,6 +20,11 @@ pub(crate) fn settings_error_hint(error: &DaemonSettingsError) -> String {
             if matches!(error.kind(), ErrorKind::FileTooLarge | ErrorKind::NotFound) =>
         {
             "check that this is the right path".to_owned()
+        }
+        DaemonSettingsError::File(SettingsFileError::Unreadable { error, .. })
+            if error.kind() == ErrorKind::InvalidData =>
+        {
+            ENCODING_HINT.to_owned()
         }
         DaemonSettingsError::File(SettingsFileError::Unreadable { path, .. }) => {
             format!("check its permissions (ls -l {0}) and its file system (df {0})", shell::quote_path(path))
@@ -33,6 +40,12 @@ pub(crate) fn settings_error_hint(error: &DaemonSettingsError) -> String {
 /// The next step for an unusable file.
 pub(crate) fn file_error_hint(error: &ConfigFileError) -> String {
     match error {
+        ConfigFileError::SeedFile { error, .. }
+        | ConfigFileError::ValidIps(ValidIpsError::Unreadable { error, .. })
+            if error.kind() == ErrorKind::InvalidData =>
+        {
+            ENCODING_HINT.to_owned()
+        }
         ConfigFileError::SeedFile { .. } => {
             "create the file with one name or IP:PORT per line, or choose another with -f FILE".to_owned()
         }

@@ -1,6 +1,7 @@
 //! Reads the files that drain a host: the administrator's drain file and the nologin files.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 
 use super::machine::LocalMachine;
@@ -26,7 +27,10 @@ impl DrainFile {
         ];
         files.into_iter().find_map(|(file, path)| {
             let modified = u64::try_from(fs::metadata(&path).ok()?.mtime()).unwrap_or(0);
-            let text = text_file::read(&path).unwrap_or_default();
+            let text = match text_file::read(&path) {
+                Err(error) if error.kind() == ErrorKind::InvalidData => error.to_string(),
+                text => text.unwrap_or_default(),
+            };
             let reason = text.lines().find(|line| !line.trim().is_empty()).unwrap_or("closed").to_owned();
             Some(Self { file, reason, age_seconds: clock::wall_seconds().saturating_sub(modified) })
         })

@@ -190,7 +190,7 @@ impl UserSettingsFile {
     fn write(&self, edited: Result<String, FileWarning>) -> Result<(), Failure> {
         let text = edited.map_err(invalid_file_failure)?;
         atomic_file::create_parent_dirs(&self.path)
-            .and_then(|()| atomic_file::replace(&self.path, &text))
+            .and_then(|()| text_file::save_edited(&self.path, &text))
             .map_err(|error| failure_from_write_error(&self.path, &error))
     }
 }

@@ -311,7 +311,7 @@ impl LocalDaemonConfig {
 
     /// Backs up an existing key, because this host may have its only copy.
     fn keep_old_key(&self, console: &Console) -> Result<(), Failure> {
-        let Ok(text) = text_file::read(self.key_path()) else { return Ok(()) };
+        let Ok(text) = text_file::read_lossy(self.key_path()) else { return Ok(()) };
         let backup = self.key_path().with_extension("key.replaced");
         atomic_file::replace_secret_file(&backup, &text, None)
             .map_err(|error| failure_from_write_error(&backup, &error))?;

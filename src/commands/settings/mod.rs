@@ -172,7 +172,7 @@ impl SettingsFile {
         let is_in_user_dir = self.source.environment.is_in_own_folder(&self.path);
         let create_result = if is_in_user_dir { atomic_file::create_parent_dirs(&self.path) } else { Ok(()) };
         create_result
-            .and_then(|()| atomic_file::replace(&self.path, &self.text))
+            .and_then(|()| text_file::save_edited(&self.path, &self.text))
             .map_err(|error| failure_from_write_error(&self.path, &error))
     }
 }

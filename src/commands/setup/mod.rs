@@ -33,8 +33,8 @@ use crate::config::paths::{DaemonScope, SYSTEM_RUNTIME_DIR, socket_path};
 use crate::config::seeds::HostAddress;
 use crate::config::values::Port;
 use crate::config::{DaemonConfigSources, DaemonSettings, Environment, FileSettings, deployment};
-use crate::model::parse::text::{Encoding, content_lines, decode};
-use crate::os::fs::{atomic_file, nfs};
+use crate::model::parse::text::content_lines;
+use crate::os::fs::{atomic_file, nfs, text_file};
 use crate::os::net::{listeners, udp};
 use crate::os::process::{privileges, processes};
 use crate::os::{logind, shell};
@@ -117,32 +117,33 @@ pub(super) fn create_private_network_files() -> Result<(), Failure> {
     Ok(())
 }
 
-/// Appends those `lines` that the file lacks, in its own encoding. Calls `before_write` before any write.
+/// Appends those `lines` that the file lacks. Calls `before_write` before any write.
 pub(super) fn append_missing_lines(
     path: &Path,
     lines: &[String],
     before_write: impl FnOnce() -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let original = match nfs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        result => result.map_err(|error| failure_from_write_error(path, &error))?,
+    let original = match text_file::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+        result => result.map_err(|error| {
+            Failure::new(Exit::Failed, format_args!("cannot read {} ({error})", path.display()), "")
+        })?,
     };
 
-    let mut bytes = original.clone();
+    let mut text = original.clone();
     for new_line in lines {
-        let text = decode(&bytes);
         if !content_lines(&text).any(|(_, line)| line == new_line) {
             // The last line may be unterminated.
             let separator = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
-            bytes.extend(Encoding::of(&original).encode(&format!("{separator}{new_line}\n")));
+            text += &format!("{separator}{new_line}\n");
         }
     }
 
-    if bytes == original {
+    if text == original {
         return Ok(());
     }
     before_write()?;
-    atomic_file::replace(path, bytes).map_err(|error| failure_from_write_error(path, &error))
+    text_file::save_edited(path, &text).map_err(|error| failure_from_write_error(path, &error))
 }
 
 /// Chooses ports for a private daemon, which must not be running.

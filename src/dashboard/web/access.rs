@@ -47,7 +47,7 @@ impl AccessPolicy {
     /// Accepts `extra_names` as well as the names of this host.
     pub fn new(networks: NetworkList, extra_names: &[String]) -> Self {
         // Containers may lack either file.
-        let read = |path: &str| text_file::read(Path::new(path)).unwrap_or_default();
+        let read = |path: &str| text_file::read_lossy(Path::new(path)).unwrap_or_default();
         let mut names = [extra_names, &["localhost".to_owned()]].concat();
         if let Ok(name) = gethostname() {
             names.extend(local_host_names(&name.to_string_lossy(), &read("/etc/hosts"), &read("/etc/resolv.conf")));

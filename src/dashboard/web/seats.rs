@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use crate::model::HostView;
+use crate::model::parse::text::EncodingError;
 use crate::model::parse::{excerpt, hostlist};
 
 /// Enough for the largest supported cluster and its aisles.
@@ -37,6 +38,11 @@ pub(crate) fn parse(text: &str) -> Result<SeatPlan, String> {
     let mut seat_count = 0;
 
     for (number, line) in (1..).zip(text.lines()) {
+        // The file's reader accepts invalid bytes after a `#`, but here that text is the name of a room.
+        if line.contains(char::REPLACEMENT_CHARACTER) {
+            return Err(EncodingError { line: number }.to_string());
+        }
+
         let line = line.trim_end_matches(is_padding);
         if let Some(name) = line.trim_start_matches(is_padding).strip_prefix('#') {
             let name = name.trim();

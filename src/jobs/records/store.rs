@@ -317,7 +317,7 @@ fn create_file(path: &Path, contents: &impl Serialize) -> io::Result<bool> {
 
 /// Returns `None` if the file does not exist.
 fn read_file<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, RecordError> {
-    match text_file::read(path) {
+    match text_file::read_lossy(path) {
         Ok(text) => decode(&text, path).map(Some),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(RecordError::Io { path: path.to_owned(), error }),

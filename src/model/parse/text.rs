@@ -1,47 +1,30 @@
 //! Decoding of text files, whichever editor or system wrote them.
 
-/// The encoding of a text file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Encoding {
-    /// UTF-8, with invalid bytes read as Latin-1.
-    Utf8,
-    /// UTF-16, little-endian.
-    Utf16Le,
-    /// UTF-16, big-endian.
-    Utf16Be,
+use encoding_rs::UTF_8;
+use zeroize::Zeroizing;
+
+/// A line of a text file could not be decoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line} is not valid UTF-8; save the file as UTF-8")]
+pub struct EncodingError {
+    /// The line number, from 1.
+    pub line: usize,
 }
 
-impl Encoding {
-    /// UTF-16 is recognised by its byte order mark, or by an ASCII first character.
-    #[must_use]
-    pub fn of(bytes: &[u8]) -> Self {
-        match bytes {
-            [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => Self::Utf16Le,
-            [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => Self::Utf16Be,
-            _ => Self::Utf8,
-        }
-    }
-
-    /// Encodes `text`, without a byte order mark.
-    #[must_use]
-    pub fn encode(self, text: &str) -> Vec<u8> {
-        match self {
-            Self::Utf8 => text.into(),
-            Self::Utf16Le => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-            Self::Utf16Be => text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-        }
-    }
-}
-
-/// Decodes a text file and converts CRLF and lone CR to LF.
+/// Decodes UTF-8, or UTF-16 with a byte order mark, and converts CRLF and lone CR to LF. Invalid bytes become U+FFFD.
 ///
 /// Byte order marks are dropped everywhere, because concatenated files have them in the middle.
 #[must_use]
 pub fn decode(bytes: &[u8]) -> String {
-    // Large enough never to grow: that would leave a copy of a key in freed memory.
-    let mut text = String::with_capacity(2 * bytes.len() + 2);
+    // Neither buffer ever grows: that would leave a copy of a key in freed memory.
+    let mut decoder = UTF_8.new_decoder();
+    let capacity = decoder.max_utf8_buffer_length(bytes.len()).expect("the file fits in memory");
+    let mut decoded = Zeroizing::new(String::with_capacity(capacity));
+    let _ = decoder.decode_to_string(bytes, &mut decoded, true);
+
+    let mut text = String::with_capacity(decoded.len());
     let mut is_after_carriage_return = false;
-    let push = |char: char| {
+    for char in decoded.chars() {
         match char {
             '\u{feff}' => {}
             '\n' if is_after_carriage_return => {}
@@ -49,22 +32,46 @@ pub fn decode(bytes: &[u8]) -> String {
             char => text.push(char),
         }
         is_after_carriage_return = char == '\r';
-    };
-
-    match Encoding::of(bytes) {
-        Encoding::Utf16Le => decode_utf16_bytes(bytes, u16::from_le_bytes).for_each(push),
-        Encoding::Utf16Be => decode_utf16_bytes(bytes, u16::from_be_bytes).for_each(push),
-        Encoding::Utf8 => bytes
-            .utf8_chunks()
-            .flat_map(|chunk| chunk.valid().chars().chain(chunk.invalid().iter().map(|byte| char::from(*byte))))
-            .for_each(push),
     }
     text
 }
 
-fn decode_utf16_bytes(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> impl Iterator<Item = char> {
-    let units = bytes.chunks(2).map(move |pair| pair.try_into().map_or(char::REPLACEMENT_CHARACTER as u16, unit));
-    char::decode_utf16(units).map(|char| char.unwrap_or(char::REPLACEMENT_CHARACTER))
+/// Like [`decode`], but allows invalid bytes only in `#` comments. It also rejects null bytes, which are what UTF-16
+/// without a byte order mark turns into.
+pub fn decode_checked(bytes: &[u8]) -> Result<String, EncodingError> {
+    let text = decode(bytes);
+    let has_invalid_bytes = str::from_utf8(bytes).is_err();
+
+    for (content, line) in text.lines().zip(1..) {
+        // A `#` inside quotes starts no comment.
+        let before_hash = content.split('#').next().unwrap_or("");
+        let is_in_quotes = ['"', '\''].iter().any(|quote| before_hash.matches(*quote).count() % 2 == 1);
+        let values = if is_in_quotes { content } else { before_hash };
+
+        if content.contains('\0') || has_invalid_bytes && values.contains(char::REPLACEMENT_CHARACTER) {
+            return Err(EncodingError { line });
+        }
+    }
+    Ok(text)
+}
+
+/// Encodes `text`, an edited copy of the file `original`, as UTF-8. A comment that [`decode`] could not read gets its
+/// original bytes back.
+#[must_use]
+pub fn encode_edited(text: &str, original: &[u8]) -> Vec<u8> {
+    let lines = original.split(|byte| b"\r\n".contains(byte));
+    let comments = lines.filter_map(|line| line.splitn(2, |byte| *byte == b'#').nth(1));
+    let mut unread_comments: Vec<&[u8]> = comments.filter(|comment| str::from_utf8(comment).is_err()).collect();
+
+    let encode_line = |line: &str| {
+        if let Some((content, comment)) = line.split_once('#')
+            && let Some(index) = unread_comments.iter().position(|bytes| String::from_utf8_lossy(bytes) == comment)
+        {
+            return [content.as_bytes(), b"#", unread_comments.remove(index)].concat();
+        }
+        line.into()
+    };
+    text.split('\n').map(encode_line).collect::<Vec<_>>().join(&b'\n')
 }
 
 /// The non-empty lines of `text`, numbered from 1, without `#` comments and surrounding spaces.
@@ -82,8 +89,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn latin1_text_is_decoded() {
-        assert_eq!(decode(b"# B\xfcro\nnode1"), "# B\u{fc}ro\nnode1");
+    fn latin1_is_allowed_only_in_comments() {
+        assert_eq!(decode_checked(b"# B\xfcro\nnode1 # \xe4").unwrap(), "# B\u{fffd}ro\nnode1 # \u{fffd}");
+        for bytes in [&b"a\nname = 'B\xfcro'"[..], b"a\nname = '#\xfc'", b"a\r\nnode1\xa0"] {
+            assert_eq!(decode_checked(bytes), Err(EncodingError { line: 2 }), "{bytes:?}");
+        }
+        assert!(decode_checked("name = '\u{fffd}'".as_bytes()).is_ok());
+    }
+
+    #[test]
+    fn utf16_needs_a_byte_order_mark() {
+        for bytes in [b"#\0a\0", b"\0#\0a"] {
+            assert_eq!(decode_checked(bytes), Err(EncodingError { line: 1 }));
+        }
+    }
+
+    #[test]
+    fn edit_keeps_latin1_comments() {
+        let original = b"# \xfc\r\na = 1 # \xe4\r\n";
+        let edited = decode(original).replace('1', "2");
+        assert_eq!(encode_edited(&edited, original), b"# \xfc\na = 2 # \xe4\n");
     }
 
     proptest! {
@@ -91,8 +116,9 @@ mod tests {
 
         #[test]
         fn decodes_any_encoding_and_line_ending(text in "[a-z#][a-z \u{fc}\u{4e2d}\u{1f600}\n]{0,30}", bom in "\u{feff}?", line_ending in "\n|\r\n|\r") {
-            let file_text = bom + &text.replace('\n', &line_ending);
-            prop_assert_eq!(&decode(file_text.as_bytes()), &text);
+            let lines = text.replace('\n', &line_ending);
+            prop_assert_eq!(&decode((bom + &lines).as_bytes()), &text);
+            let file_text = format!("\u{feff}{lines}");
             for order in [u16::to_le_bytes, u16::to_be_bytes] {
                 prop_assert_eq!(&decode(&file_text.encode_utf16().flat_map(order).collect::<Vec<u8>>()), &text);
             }

@@ -74,9 +74,8 @@ impl SecretError {
                 fix.clone()
             }
             Self::Symlink(path) => Some(format!("specify the link's target instead of {}", shell::quote_path(path))),
-            Self::NotAFile(_) | Self::TooLarge(_) | Self::NotText(_) => {
-                Some("create a key file with peermon keygen FILE".to_owned())
-            }
+            Self::NotText(_) => Some("save it as UTF-8, or create a key file with peermon keygen FILE".to_owned()),
+            Self::NotAFile(_) | Self::TooLarge(_) => Some("create a key file with peermon keygen FILE".to_owned()),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The reader for all text files that users write. It limits the size and [`decode`]s the content.
+//! The reader for all text files that users write. It limits the size and decodes the content.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
@@ -8,8 +8,8 @@ use std::path::Path;
 
 use nix::libc;
 
-use super::nfs;
-use crate::model::parse::text::decode;
+use super::{atomic_file, nfs};
+use crate::model::parse::text::{decode, decode_checked, encode_edited};
 
 /// The largest text file: room for ten thousand long host names. Reading a device or the wrong file stops here.
 pub const TEXT_FILE_BYTES_MAX: u64 = 4 << 20;
@@ -49,8 +49,24 @@ pub fn read(path: &Path) -> io::Result<String> {
     read_text(path, AllowedFileTypes::Any)
 }
 
+/// Like [`read`], but accepts invalid bytes anywhere. For files that the user cannot be asked to save again.
+pub fn read_lossy(path: &Path) -> io::Result<String> {
+    Ok(decode(&read_bytes(nfs::confirm_missing(path, File::open)?)?))
+}
+
 /// Reads and decodes an open file, such as standard input.
 pub fn read_text_from(file: impl Read) -> io::Result<String> {
+    decode_checked(&read_bytes(file)?).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+}
+
+/// Atomically replaces the file at `path` with `text`, an edited copy of what [`read`] returned.
+pub fn save_edited(path: &Path, text: &str) -> io::Result<()> {
+    // A new file has no comments to keep.
+    let original = open_regular_file(path).and_then(read_bytes).unwrap_or_default();
+    atomic_file::replace(path, encode_edited(text, &original))
+}
+
+fn read_bytes(file: impl Read) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     file.take(TEXT_FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if u64::try_from(bytes.len()).unwrap_or(u64::MAX) > TEXT_FILE_BYTES_MAX {
@@ -59,7 +75,7 @@ pub fn read_text_from(file: impl Read) -> io::Result<String> {
             format!("larger than {} MiB", TEXT_FILE_BYTES_MAX >> 20),
         ));
     }
-    Ok(decode(&bytes))
+    Ok(bytes)
 }
 
 /// Opens a regular file without a race: pins the inode with `O_PATH`, checks its type, then reopens it. This never blocks on a pipe

@@ -3,8 +3,6 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use peermon::model::parse::text::decode;
-
 use crate::command::{Outcome, Sandbox, check_failure};
 
 fn setup_network(sandbox: &Sandbox, options: &str) -> Outcome {
@@ -95,16 +93,15 @@ fn seeds_are_appended_in_any_encoding() {
     let path = sandbox.home.path().join(".config/peermon/machines.txt");
 
     for text in ["127.0.0.1", "\u{feff}127.0.0.1\r\n", "127.0.0.1\r"] {
-        let utf16 = |order: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(order).collect::<Vec<u8>>();
+        let utf16 =
+            |order: fn(u16) -> [u8; 2]| format!("\u{feff}{text}").encode_utf16().flat_map(order).collect::<Vec<u8>>();
         for bytes in [utf16(u16::to_le_bytes), utf16(u16::to_be_bytes), text.into()] {
             fs::write(&path, &bytes).unwrap();
             setup_network(&sandbox, "-- 127.0.0.1").expect_success();
             assert_eq!(fs::read(&path).unwrap(), bytes, "the seed is already listed");
 
             setup_network(&sandbox, "-- 127.0.0.2").expect_success();
-            let appended = fs::read(&path).unwrap();
-            assert!(appended.starts_with(&bytes), "{appended:?}");
-            assert_eq!(decode(&appended), "127.0.0.1\n127.0.0.2\n", "{appended:?}");
+            assert_eq!(fs::read_to_string(&path).unwrap(), "127.0.0.1\n127.0.0.2\n");
         }
     }
 }

@@ -285,6 +285,38 @@ fn utf16_input_files_are_accepted() {
 }
 
 #[test]
+fn undecodable_files_are_refused_by_name() {
+    let sandbox = Sandbox::new();
+    let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
+    for (command, bytes) in [
+        ("settings get -f input log", utf16("log = 'warn'\n")),
+        ("settings set -f input log info", b"[ssh]\nprogram = '/opt/b\xfcro/ssh'\n".to_vec()),
+        ("daemon -u --check -f input", utf16("# seeds\n127.0.0.2\n")),
+        ("serve --listen unix:http --seats input", b"# H\xf6rsaal\nnode1 node2\n".to_vec()),
+    ] {
+        let path = sandbox.home.path().join("input");
+        fs::write(&path, &bytes).unwrap();
+
+        let outcome = sandbox.run(command);
+
+        assert_eq!(outcome.code, Some(2), "{command}: {outcome:?}");
+        assert!(outcome.stderr.contains("input") && outcome.stderr.contains("as UTF-8"), "{command}: {outcome:?}");
+        assert_eq!(fs::read(&path).unwrap(), bytes);
+    }
+}
+
+#[test]
+fn settings_set_keeps_latin1_comments() {
+    let sandbox = Sandbox::new();
+    let path = sandbox.home.path().join("toml");
+    fs::write(&path, b"# B\xfcro\r\nlog = \"warn\"\r\n").unwrap();
+
+    sandbox.run("settings set -f toml log info").expect_success();
+
+    assert_eq!(fs::read(&path).unwrap(), b"# B\xfcro\nlog = \"info\"\n");
+}
+
+#[test]
 fn huge_input_files_produce_concise_errors() {
     let sandbox = Sandbox::new();
     let write = |name: &str, text: String| fs::write(sandbox.home.path().join(name), text).unwrap();
