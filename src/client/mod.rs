@@ -16,7 +16,6 @@
 //! [`HostView::free_gpus`](crate::model::HostView::free_gpus) lists a host's free GPUs, as in `examples/free_gpus.rs`.
 #![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks and sockets")]
 
-mod aliases;
 mod discover;
 mod gpus;
 mod history;
@@ -50,7 +49,6 @@ pub use crate::config::values::Port;
 pub(crate) use crate::wire::client::Refusal;
 #[doc(inline)]
 pub use crate::wire::client::{DRAIN_NOT_SAVED_MESSAGE, DrainOrder, HostTable, Placement};
-pub use aliases::*;
 pub(crate) use discover::fallback_port;
 pub use discover::{Attempt, SkipReason};
 pub use gpus::FreeGpu;

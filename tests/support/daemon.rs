@@ -8,7 +8,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use nix::sys::signal::Signal;
-use peermon::client::{self, Client, Daemon};
+use peermon::client::{self, Client, DaemonLocation, DaemonSelector};
 use peermon::cluster::session::format_key_file;
 use peermon::config::Environment;
 use peermon::model::NodeId;
@@ -155,7 +155,7 @@ impl Host {
     }
 
     pub fn client(&self) -> Client {
-        Client::connect(&Daemon::At(client::Place::Socket(self.socket())), &Environment::of_process()).unwrap()
+        Client::connect(&DaemonSelector::At(DaemonLocation::Socket(self.socket())), &Environment::of_process()).unwrap()
     }
 
     /// The host's id, which depends on its address.
