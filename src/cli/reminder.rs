@@ -1,37 +1,15 @@
-//! Warnings and reminders that are shown once. Files in the user's state directory record them.
+//! Reminders that are shown once. Files in the user's state directory record them.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use crate::config::Environment;
-use crate::facts::{Gpus, HostFlags};
-use crate::model::HostView;
 use crate::os::fs::atomic_file;
 use crate::os::process::privileges;
 
 /// Exists once the user no longer needs [`launcher_logins_reminder`].
 const LOGINS_REMINDER_FILE: &str = "told-logins";
-
-/// Warns once that some hosts run an older version that reports fewer metrics.
-pub(crate) fn old_version_hosts_warning(hosts: &[HostView], environment: &Environment) -> Option<String> {
-    let available: Vec<&HostView> = hosts.iter().filter(|host| host.state.is_available()).collect();
-    let outdated_host_count = available
-        .iter()
-        .filter(|host| !HostFlags::are_reported_by_host(host) && Gpus::from_host(host).is_none())
-        .count();
-    if outdated_host_count == 0 || outdated_host_count == available.len() {
-        return None;
-    }
-
-    if !claim_single_showing(environment, "told-silent") {
-        return None;
-    }
-    Some(format!(
-        "{outdated_host_count} of {} hosts run an older peermon and do not report GPUs, users or free disk space (shown once)",
-        available.len()
-    ))
-}
 
 /// Reminds the user once that a launcher's ssh cannot ask questions. mpirun then hangs without a message.
 pub(crate) fn launcher_logins_reminder(environment: &Environment) -> Option<&'static str> {

@@ -64,12 +64,6 @@ pub struct HostFlags {
 }
 
 impl HostFlags {
-    /// Whether `host` reports these flags. Only older versions do not.
-    #[must_use]
-    pub fn are_reported_by_host(host: &HostView) -> bool {
-        host.further.get(FACT_NUMBER).is_some()
-    }
-
     /// The flags that `host` reports.
     #[must_use]
     pub fn from_host(host: &HostView) -> Self {

@@ -2,6 +2,7 @@
 
 use super::args::{FieldArg, QueryArgs};
 use crate::cli::console::Console;
+use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::option_checks::mistaken_free_field_warning;
 use crate::cli::host_query::shortage::{HostCounts, no_eligible_host_error};
@@ -11,7 +12,6 @@ use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::names::HostNamingMode;
 use crate::cli::render::{self, ColourStyle, table};
 use crate::cli::watch::RenderedOutput;
-use crate::cli::{down_hosts, reminder};
 use crate::client::HostTable;
 use crate::config::values::{Count, WaitTime};
 use crate::facts::{FIELDS, Field, GpuRequest};
@@ -42,8 +42,6 @@ pub(super) struct HostListing {
     sort: Vec<SortKey>,
     include_unavailable: bool,
     only_self: bool,
-    /// Reminders are only for interactive use.
-    shows_reminders: bool,
     /// The reply that ended `--wait`, until it is rendered.
     awaited_reply: Option<HostTableReply>,
 }
@@ -71,7 +69,6 @@ impl HostListing {
             sort: args.sort.clone(),
             include_unavailable: args.all || args.choose.filters.iter().any(Filter::matches_only_unavailable_hosts),
             only_self: args.only_self,
-            shows_reminders: args.watch.is_none() && console.is_stderr_terminal(),
             awaited_reply: None,
         };
         if let Some(limit) = args.wait {
@@ -99,14 +96,10 @@ impl HostListing {
     }
 
     pub fn fetch(&mut self) -> Result<RenderedOutput, Failure> {
-        let mut reply = match self.awaited_reply.take() {
+        let reply = match self.awaited_reply.take() {
             Some(reply) => reply,
             None => self.query.fetch_and_check_options()?,
         };
-        if self.shows_reminders {
-            let environment = &self.query.settings.environment;
-            reply.warnings.extend(reminder::old_version_hosts_warning(&reply.table.hosts, environment));
-        }
         Ok(self.render(reply))
     }
 

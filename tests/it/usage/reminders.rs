@@ -1,10 +1,8 @@
 //! Reminders that are shown on a terminal but never to scripts.
 
-use peermon::model::HostView;
-
 use crate::command::{Outcome, Sandbox, binary};
 use crate::fake_daemon::FakeDaemon;
-use crate::rows::{host, with_all_facts};
+use crate::rows::host;
 use crate::skip;
 
 /// Runs `peermon` on a terminal and returns the combined stdout and stderr.
@@ -14,21 +12,6 @@ fn run_on_terminal(sandbox: &Sandbox, daemon: &FakeDaemon, arguments: &str) -> S
     let outcome: Outcome = command.arg(command_line).arg("/dev/null").output().unwrap().into();
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
     outcome.stdout
-}
-
-#[test]
-fn mixed_version_notice_is_shown_once() {
-    if skip::unless_script_installed() {
-        return;
-    }
-    let older = [host("a"), host("b")];
-    let mixed: Vec<HostView> = older.iter().cloned().chain([with_all_facts(host("c"))]).collect();
-    let sandbox = Sandbox::new();
-    let is_warned = |hosts: &[HostView]| {
-        let output = run_on_terminal(&sandbox, &FakeDaemon::with_hosts(hosts.to_vec()), "query");
-        output.contains("2 of 3 hosts run an older peermon and do not report GPUs")
-    };
-    assert_eq!([&older[..], &mixed[2..], &mixed, &mixed].map(is_warned), [false, false, true, false]);
 }
 
 #[test]
