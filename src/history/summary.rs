@@ -86,7 +86,7 @@ impl History {
             total: lab_usage(&lab_slots, &lab_capacities, lab_period_steps),
             lab: self.lab_span(now, if is_within_day { STEPS_PER_CELL } else { STEPS_PER_HOUR }, &slots, &lab_slots),
             hosts,
-            unobserved: Some(self.unobserved_periods(now, period)),
+            unobserved: self.unobserved_periods(now, period),
             heard_from: self.sources(now, None, steps),
         }
     }

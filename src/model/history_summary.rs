@@ -23,14 +23,11 @@ pub struct HistorySummary {
     /// The use of all these hosts, weighted by their size. Its maxima are those of five-minute or hourly means. A host
     /// that is down and no longer listed counts only until it went down, and is not part of the capacity.
     pub total: UsageSummary,
-    /// The means of the whole lab over time, as percentages. Empty if the daemon is too old.
-    #[serde(default)]
+    /// The means of the whole lab over time, as percentages.
     pub lab: HistorySpan,
-    /// The gaps of a minute or more, oldest first. `None` if the daemon is too old to know them.
-    #[serde(default)]
-    pub unobserved: Option<Vec<UnobservedPeriod>>,
+    /// The gaps of a minute or more, oldest first.
+    pub unobserved: Vec<UnobservedPeriod>,
     /// The periods that were backfilled from peers.
-    #[serde(default)]
     pub heard_from: Vec<BackfilledPeriod>,
 }
 

@@ -13,7 +13,7 @@ use peermon::model::job::JobList;
 use peermon::model::reservation::{QueuePosition, QueueReply, QueueRequest};
 use peermon::model::{Checkup, DaemonStatus, HostView, StateCounts, Timestamp};
 use peermon::wire::client::{
-    FRAME_HEADER_LEN, FrameError, HostTable, Placement, Reply, Request, decode_request, encode_reply, request_len,
+    FRAME_HEADER_LEN, HostTable, Placement, Reply, Request, decode_request, encode_reply, request_len,
 };
 use tempfile::TempDir;
 
@@ -24,8 +24,6 @@ pub enum Behavior {
     Table(Box<HostTable>),
     /// Serves this table, and this history as of the given time.
     WithHistory(Arc<(HostTable, History, Timestamp)>),
-    /// The same, but like 2.5.0 it refuses a request for the gaps alone and then closes the connection.
-    WithOlderHistory(Arc<(HostTable, History, Timestamp)>),
     /// Serves this table and this job list.
     WithJobs(Arc<(HostTable, JobList)>),
     /// Answers every request that only reads, and lists no jobs.
@@ -265,30 +263,22 @@ fn serve_client(
                 job_listings.fetch_add(1, Ordering::Relaxed);
                 Reply::Jobs(Some(Box::new(state.1.clone())))
             }
-            (Behavior::WithHistory(state) | Behavior::WithOlderHistory(state), Request::Hosts) => {
-                Reply::Hosts(state.0.clone())
+            (Behavior::WithHistory(state), Request::Hosts) => Reply::Hosts(state.0.clone()),
+            (Behavior::WithHistory(state), Request::HistoryPeriod(name, period)) => {
+                Reply::History(Box::new(state.1.query_period(state.2, name.as_ref(), period)))
             }
-            (
-                Behavior::WithHistory(state) | Behavior::WithOlderHistory(state),
-                Request::HistoryPeriod(name, period),
-            ) => Reply::History(Box::new(state.1.query_period(state.2, name.as_ref(), period))),
-            (Behavior::WithHistory(state) | Behavior::WithOlderHistory(state), Request::HistorySummary(period)) => {
+            (Behavior::WithHistory(state), Request::HistorySummary(period)) => {
                 Reply::HistorySummary(Box::new(state.1.summarise(state.2, period)))
-            }
-            (Behavior::WithOlderHistory(_), Request::HistoryGaps(_)) => {
-                let _ = stream.write_all(&encode_reply(&Reply::Refused(FrameError::UnknownKind(43).to_string())));
-                return;
             }
             (Behavior::WithHistory(state), Request::HistoryGaps(period)) => {
                 Reply::HistoryGaps(state.1.unobserved_periods(state.2, period))
             }
-            (Behavior::WithHistory(state) | Behavior::WithOlderHistory(state), Request::History(query)) => {
+            (Behavior::WithHistory(state), Request::History(query)) => {
                 Reply::History(Box::new(state.1.query(state.2, &query)))
             }
             (
                 Behavior::Table(_)
                 | Behavior::WithHistory(_)
-                | Behavior::WithOlderHistory(_)
                 | Behavior::WithJobs(_)
                 | Behavior::Status(_)
                 | Behavior::OldDaemon(_),

@@ -2,7 +2,7 @@
 
 use peermon::facts::{
     DiskSpace, Gpu, GpuPublisher, GpuReservation, GpuUnusableReason, Gpus, HealthCheckLevel, HealthCheckResult,
-    HostFacts, TMP_DIR_NAME, add_custom_facts,
+    HostFacts, QueueState, TMP_DIR_NAME, add_custom_facts,
 };
 use peermon::model::{HostState, HostView, Timestamp};
 
@@ -38,6 +38,7 @@ fn add_gpus(facts: &mut HostFacts) {
     Gpus { trouble: None, list }.add_to_facts(facts);
     let job = GpuReservation { gpus: 0b100, user: Some("bob".to_owned()), since: Timestamp::from_micros(0) };
     GpuPublisher::default().add_reservations_to_facts(Timestamp::from_micros(124_000_000), facts, &[job], 3);
+    QueueState { waiting: 3, ..Default::default() }.add_to_facts(facts);
     HealthCheckResult::new(HealthCheckLevel::Warning, "gpu", "GPU 0: failed").add_to_facts(facts);
 }
 

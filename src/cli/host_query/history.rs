@@ -15,17 +15,10 @@ impl HostQuery {
         Ok(self.settings.request(&self.daemon, |client| client.history_of_period(name, period))?.reply)
     }
 
-    /// Fetches the gaps in the record of the host `name`, or of all. `None` if the daemon is too old to know them.
-    pub fn fetch_gaps(
-        &self,
-        name: Option<&HostName>,
-        period: HistoryPeriod,
-    ) -> Result<Option<Vec<UnobservedPeriod>>, Failure> {
+    /// Fetches the gaps in the record of the host `name`, or of all.
+    pub fn fetch_gaps(&self, name: Option<&HostName>, period: HistoryPeriod) -> Result<Vec<UnobservedPeriod>, Failure> {
         let mut gaps = self.settings.request(&self.daemon, |client| client.unobserved_periods(period))?.reply;
-        if gaps.is_none() {
-            gaps = self.settings.request(&self.daemon, |client| client.unobserved_periods_from_summary(period))?.reply;
-        }
-        if let (Some(gaps), Some(name)) = (&mut gaps, name) {
+        if let Some(name) = name {
             gaps.retain(|gap| gap.name == *name);
         }
         Ok(gaps)

@@ -78,12 +78,12 @@ pub fn history(history: &impl serde::Serialize) -> String {
 
 /// A host's history or the event log, with the periods about which nothing is known.
 #[must_use]
-pub fn history_with_gaps(reply: &HistoryReply, unobserved: Option<&[UnobservedPeriod]>) -> String {
+pub fn history_with_gaps(reply: &HistoryReply, unobserved: &[UnobservedPeriod]) -> String {
     #[derive(serde::Serialize)]
     struct ReplyWithGaps<'a> {
         #[serde(flatten)]
         reply: &'a HistoryReply,
-        unobserved: Option<&'a [UnobservedPeriod]>,
+        unobserved: &'a [UnobservedPeriod],
     }
 
     history(&ReplyWithGaps { reply, unobserved })

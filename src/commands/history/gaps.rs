@@ -31,7 +31,7 @@ impl Group<'_> {
 /// the history must reach back to the start of `period`, and otherwise only to its end.
 pub(super) fn report(
     history: &HistoryReply,
-    unobserved: Option<&[UnobservedPeriod]>,
+    unobserved: &[UnobservedPeriod],
     period: HistoryPeriod,
     needs_start: bool,
     console: &Console,
@@ -52,7 +52,7 @@ pub(super) fn report(
         console.info(format_args!("history {} was fetched from {}", times(group), group.names()));
     }
 
-    let gaps = unobserved.unwrap_or_default().iter().map(|gap| (&gap.name, gap.from_seconds, gap.until_seconds));
+    let gaps = unobserved.iter().map(|gap| (&gap.name, gap.from_seconds, gap.until_seconds));
     let gaps = group(gaps, period);
     let (earlier, latest) = gaps.split_at(gaps.len().saturating_sub(LINES_MAX));
     for group in latest {

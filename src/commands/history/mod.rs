@@ -69,7 +69,7 @@ fn print_host(query: &HostQuery, period: HistoryPeriod, args: &HistoryArgs, cons
     let span = if is_recent { &host.recent } else { &host.day };
     let unobserved = query.fetch_gaps(Some(&name), period)?;
     let text = if args.json {
-        json::history_with_gaps(&history, unobserved.as_deref())
+        json::history_with_gaps(&history, &unobserved)
     } else if args.csv {
         history::format_csv(span, &format_csv_time)
     } else {
@@ -86,7 +86,7 @@ fn print_host(query: &HostQuery, period: HistoryPeriod, args: &HistoryArgs, cons
         }
     }
     // Warn that the history starts within the period only if the user chose the period's start.
-    gaps::report(&history, unobserved.as_deref(), period, args.since.is_some(), console);
+    gaps::report(&history, &unobserved, period, args.since.is_some(), console);
     Ok(())
 }
 
@@ -133,7 +133,7 @@ fn print_summary(
     for host in summary.hosts.iter().filter(|host| host.usage.capacity.cores.is_none()) {
         console.warn(format_args!("the size of {} was not recorded, so the totals understate it", host.name));
     }
-    gaps::report(&coverage, summary.unobserved.as_deref(), period, true, console);
+    gaps::report(&coverage, &summary.unobserved, period, true, console);
     Ok(())
 }
 
@@ -153,7 +153,7 @@ pub fn run_events(args: &EventsArgs, console: &Console) -> Result<Exit, Failure>
     history.events.retain(|event| period.contains(event.ago_seconds));
     let format_time = time::past_time_formatter(period.since_seconds);
     console.print(&if args.json {
-        json::history_with_gaps(&history, unobserved.as_deref())
+        json::history_with_gaps(&history, &unobserved)
     } else {
         history::format_events(&history.events, &format_time)
     })?;
@@ -164,7 +164,7 @@ pub fn run_events(args: &EventsArgs, console: &Console) -> Result<Exit, Failure>
             None => format!("no events since {}", format_time(period.since_seconds.min(history.since_seconds))),
         });
     }
-    gaps::report(&history, unobserved.as_deref(), period, true, console);
+    gaps::report(&history, &unobserved, period, true, console);
     Ok(Exit::Success)
 }
 
@@ -172,11 +172,6 @@ pub fn run_events(args: &EventsArgs, console: &Console) -> Result<Exit, Failure>
 pub(super) fn run_query_at_past_time(time_arg: &str, args: &QueryArgs, console: &Console) -> Result<Exit, Failure> {
     let seconds_ago = time::parse_seconds_ago(time_arg)?;
     let query = HostQuery::with_defaults(&args.client, console)?;
-    if seconds_ago > HistoryPeriod::DAY_SECONDS {
-        // This request only tests the daemon. An older one keeps just a day and refuses it, whereas its reply to the
-        // next request would not show that limit.
-        query.fetch_period(None, HistoryPeriod { since_seconds: seconds_ago, until_seconds: seconds_ago })?;
-    }
     let history = query.fetch_history(&HistoryQuery::Then(u32::try_from(seconds_ago).unwrap_or(u32::MAX)))?;
     if history.hosts.is_empty() {
         return Err(no_history_error(&history, seconds_ago));

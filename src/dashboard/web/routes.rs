@@ -210,7 +210,7 @@ impl WebApp {
     /// Adds the last day's gaps in the record of the host `name`, or of all.
     fn history_reply(&self, history: &HistoryReply, name: Option<&HostName>) -> Result<Reply, String> {
         let gaps = self.source.query.fetch_gaps(name, LAST_DAY).map_err(|failure| failure.message)?;
-        Ok(Reply::json(render::json::history_with_gaps(history, gaps.as_deref())))
+        Ok(Reply::json(render::json::history_with_gaps(history, &gaps)))
     }
 
     fn metrics_reply(

@@ -295,11 +295,10 @@ impl Gpus {
     /// The number of requests queued at `host`, or `None` if it does not report one.
     #[must_use]
     pub fn queued_request_count(host: &HostView) -> Option<u32> {
-        // Older versions send the count only in the status fact's first byte, which stops at 255. A host omits that
-        // fact if it is all zero. The layout fact then shows that the host does report counts.
-        let legacy_queue_len = host.further.get(details::STATUS_FACT_NUMBER).and_then(|bytes| bytes.first().copied());
-        let legacy_queue_len = legacy_queue_len.or_else(|| host.further.get(layout::FACT_NUMBER).map(|_| 0))?;
-        Some(QueueState::from_host(host).waiting.max(legacy_queue_len.into()))
+        // Only a host with GPUs reports the count. It omits a count of zero.
+        let has_gpus =
+            [details::STATUS_FACT_NUMBER, layout::FACT_NUMBER].iter().any(|number| host.further.get(*number).is_some());
+        has_gpus.then(|| QueueState::from_host(host).waiting)
     }
 
     /// The users in a sensor reading, each with a slot mask.

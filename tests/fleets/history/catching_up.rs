@@ -84,7 +84,7 @@ fn minutes_to_catch_up(servers: usize, desktops: usize, hours_off: u64) -> u64 {
         assert!(fleet.table(0).iter().all(|host| host.state == HostState::Fresh), "a report is late");
 
         let knows_all = |host: &mut usize| {
-            histories[*host].summarise(time(second), HistoryPeriod::last(second)).unobserved == Some(Vec::new())
+            histories[*host].summarise(time(second), HistoryPeriod::last(second)).unobserved.is_empty()
         };
         while second.is_multiple_of(60) && behind.pop_if(knows_all).is_some() {}
     }

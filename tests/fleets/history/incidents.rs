@@ -35,7 +35,7 @@ fn absent_hosts_learn_of_crash() {
         assert_eq!(story(&mut lab, host, 2), "30 warning, 43 dead, 103 back, 106 recovered", "node{host}");
         let summary = lab.summary(host, 0, lab.tick);
         assert_eq!(summary.hosts[2].usage.up_percent.unwrap().round(), 54.0, "node{host}");
-        assert_eq!(summary.unobserved, Some(Vec::new()));
+        assert_eq!(summary.unobserved, []);
         assert!(host < 2 || !summary.heard_from.is_empty());
     }
 }
@@ -60,7 +60,7 @@ fn unseen_shutdown_is_unknown_until_reported() {
     lab.run_until(70 * MINUTE);
     assert_eq!(story(&mut lab, 0, 1), "12 left, 41 back");
     assert_eq!(story(&mut lab, 0, 2), "");
-    let gaps = lab.summary(0, 0, lab.tick).unobserved.unwrap();
+    let gaps = lab.summary(0, 0, lab.tick).unobserved;
     let gaps: Vec<_> =
         gaps.iter().map(|gap| (gap.name.as_str(), (gap.from_seconds - gap.until_seconds) / 60)).collect();
     assert_eq!(gaps, [("node2", 29)]);

@@ -182,7 +182,10 @@ fn sixteen_busy_gpus_fit_in_one_report() {
         );
         let local_view = peer_view("node1", &facts);
         assert_eq!(
-            (Gpus::from_host(&local_view).unwrap().summary().as_str(), Gpus::queued_request_count(&local_view)),
+            (
+                Gpus::from_host(&local_view).unwrap().summary().as_str(),
+                local_view.further.get(29).map(|status| status[0])
+            ),
             ("0/16 free, 8 reserved", Some(255))
         );
         assert!(facts.encode_report().0.len() <= 208, "{other_facts}");

@@ -18,6 +18,7 @@ pub(super) fn lab() -> FakeDaemon {
     ]);
     let job = GpuReservation { gpus: 0b100, user: Some("bob".to_owned()), since: Timestamp::from_micros(0) };
     GpuPublisher::default().add_reservations_to_facts(Timestamp::from_micros(124_000_000), &mut server, &[job], 3);
+    QueueState { waiting: 3, ..Default::default() }.add_to_facts(&mut server);
     let desktop = gpu_facts(vec![idle_gpu("T4", 15_360)]);
     FakeDaemon::with_hosts(vec![
         peer_view("node10", &desktop),

@@ -190,21 +190,6 @@ fn events_name_unobserved_periods() {
 }
 
 #[test]
-fn older_daemon_gives_same_gaps() {
-    let state = (table(lab_hosts(LAB_SECONDS)[..3].to_vec()), LAB.clone(), time(LAB_SECONDS));
-    let older = FakeDaemon::with_behavior(Behavior::WithOlderHistory(Arc::new(state)));
-    for arguments in ["events --since 30d", "events node3 --since 5d", "history node3 --since 30d"] {
-        let from_summary: Value =
-            serde_json::from_str(&run_against(&older, &format!("{arguments} --json")).stdout).unwrap();
-        let gaps = &json(arguments)["unobserved"];
-        assert!(
-            !gaps.as_array().unwrap().is_empty() && *gaps == from_summary["unobserved"],
-            "{arguments}: {from_summary}"
-        );
-    }
-}
-
-#[test]
 fn summary_keeps_to_its_period() {
     assert_eq!(json("history --all --since 200h30m --until 190h30m")["hosts"][0]["up_seconds"], 10 * HOUR);
 }
