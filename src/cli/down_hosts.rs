@@ -59,7 +59,7 @@ pub(crate) fn request_expired_hosts(client: &mut Client) -> Result<Vec<HostView>
     }
 
     let events = client.history(&HistoryQuery::Events)?.events;
-    // An older daemon keeps no readings.
+    // The rows are useful even without readings.
     let last_rows = client.down_hosts().map(|table| table.hosts).unwrap_or_default();
 
     let mut hosts = Vec::new();

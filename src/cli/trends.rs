@@ -60,7 +60,7 @@ impl TrendCache {
     }
 }
 
-/// The load average per core. Older daemons record only the running tasks, which omit those that wait for I/O.
+/// The load average per core. Converted history has only the running tasks, which omit those that wait for I/O.
 fn load_percent(host: &HostHistory, cores: Option<u32>) -> Option<u16> {
     match sample(host, "load1_tenths").zip(cores) {
         Some((tenths, cores)) => Some((f64::from(tenths) * 10.0 / f64::from(cores.max(1))).round() as u16),

@@ -1,6 +1,6 @@
 //! Health check results, sent in the host metadata. Only checks that do not pass have a result.
 //!
-//! The worst result has a fact of its own, which is all that older versions read. The remaining (*extra*) results share
+//! The worst result has a fact of its own. The remaining (*extra*) results share
 //! a second fact, and are shortened or omitted to fit.
 //!
 //! A failing check can *drain* its host, which then gets no new work. The number of such drains is limited, so that a
@@ -135,7 +135,7 @@ impl HealthCheckResult {
         self.reason.split_once(": ").unwrap_or_else(|| (self.reason.trim_end_matches(':'), ""))
     }
 
-    /// All results that `host` reports, worst first. Older versions report only the worst.
+    /// All results that `host` reports, worst first.
     #[must_use]
     pub fn all_reported_by_host(host: &HostView) -> Vec<Self> {
         let extra_results =

@@ -13,7 +13,7 @@ pub const DRAIN_REASON_FIELD: &str = "drain_reason";
 /// The name of the field that holds the expiry as a Unix time.
 pub const DRAINED_UNTIL_FIELD: &str = "drained_until";
 
-/// The basic fact, which is all that older peers read. Layout: uptime at the start (4 bytes), length of the author (1),
+/// The basic fact. Layout: uptime at the start (4 bytes), length of the author (1),
 /// author, reason in ASCII.
 const FACT_NUMBER: u32 = 26;
 

@@ -1,7 +1,7 @@
 //! Marks the reports of a host that hears no peer. A peer that receives one knows that the host can send but not
 //! receive.
 //!
-//! The mark only explains why the host gets no work. A separate flag in the report, which older versions read too,
+//! The mark only explains why the host gets no work. A separate flag in the report
 //! keeps the work away.
 
 use super::body::HostFacts;

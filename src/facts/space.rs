@@ -1,6 +1,6 @@
 //! Publishes a host's swap use, and its free space in `/tmp` and the directories of `sense.paths`.
 //!
-//! The sizes are sent in a coarse form, which is all that older versions read. The free space is also sent precisely.
+//! The sizes are sent in a coarse form. The free space is also sent precisely.
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};

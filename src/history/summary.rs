@@ -16,7 +16,7 @@ use crate::model::{
     UsageSummary,
 };
 
-/// Older versions did not record all metrics. A mean that misses more of the period than this allows is unknown.
+/// Converted history lacks some metrics. A mean that misses more of the period than this allows is unknown.
 const RECORDED_SHARE_MIN: f64 = 0.95;
 
 /// A share of time counts as known if its bounds are this close, in percentage points.

@@ -10,14 +10,14 @@ use crate::model::NodeId;
 use crate::scheduler::placement::Ranking;
 
 /// Records a job on the host that is best now, and moves that host to the front. Returns `None` if no job was recorded,
-/// because the policy ignores pending jobs or the daemon is too old. The ranking is then still valid.
+/// because the policy ignores pending jobs or the request fails. The ranking is then still valid.
 pub(super) fn place_on_best_host(query: &HostQuery, ranking: &mut Ranking<'_>) -> Option<NodeId> {
     if ranking.eligible.len() < 2 || !query.policy().weighs_expected_load() {
         return None;
     }
 
     let candidates = ranking.candidates();
-    // A separate connection, because an older daemon hangs up after a request that it does not know.
+    // A separate connection, because a failed request leaves its connection unusable.
     let client = Client::connect(&query.daemon, &query.settings.environment);
     let choice = client.and_then(|mut client| client.place_on_best_candidate(candidates));
     ignore_error("let the daemon choose", choice.as_ref());

@@ -248,7 +248,7 @@ mod tests {
     use super::*;
     use crate::facts::GpuUnusableReason;
 
-    /// Slots 0 and 3 of a host that reports no driver indices, like an older version.
+    /// Slots 0 and 3 of a host that reports no driver indices.
     fn devices(vendor: GpuVendor, should_select_by_uuid: bool) -> SelectedGpus {
         let slots = [0, 1, 2, 3].map(|slot| Gpu { vendor, ..gpu(slot) });
         SelectedGpus::from_gpu_mask(&slots, 0b1001, should_select_by_uuid).unwrap()

@@ -61,7 +61,7 @@ impl GpuId {
         }
     }
 
-    /// The ids in a sensor reading. An older sensor sends none.
+    /// The ids in a sensor reading.
     #[must_use]
     pub fn from_sensor_facts(reading: &OptionalFacts) -> Vec<Self> {
         reading.get(FACT_NUMBER).and_then(Self::decode_all).unwrap_or_default()

@@ -32,7 +32,7 @@ pub(crate) struct HostProfile {
     pub shared_home_id: Option<String>,
     /// The version of the installed executable.
     pub version: Option<String>,
-    /// Its [`build_id`](super::executables::build_id), which agents before 2.1.0 do not report.
+    /// Its [`build_id`](super::executables::build_id), if its agent reports one.
     pub build_id: Option<String>,
     /// The deployed daemon, if it is running.
     pub daemon: Option<DeployedDaemon>,

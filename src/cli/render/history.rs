@@ -32,7 +32,7 @@ const METRICS: [&str; 6] =
 /// The CSV columns that precede `time`. All other metrics follow it, so that no released column moves.
 const LEADING_CSV_METRICS: [&str; 4] = ["load_percent", "memory_used_percent", "gpus_busy_percent", "users"];
 
-/// The series to display. Older versions did not record the load average, so `load_percent` (running tasks per core) is
+/// The series to display. Converted history files lack the load average, so `load_percent` (running tasks per core) is
 /// its fallback. The fallback is shown only if it has more values.
 fn displayed_series(span: &HistorySpan) -> Vec<&MetricSeries> {
     let find = |metric: &str| span.figures.iter().find(|series| series.figure == metric);

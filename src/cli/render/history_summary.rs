@@ -64,8 +64,8 @@ pub fn format_table(summary: &HistorySummary, style: ColourStyle) -> String {
     let percent = |value: Option<f64>| value.map(|value| format!("{value:.0} %"));
     // Rounded down, so that 100 % means no outage.
     let time_share = |value: Option<f64>| percent(value.map(f64::floor));
-    // Show the running tasks (`load_mean`) only if a row lacks the load average (`load1_mean`), which older versions
-    // did not record.
+    // Show the running tasks (`load_mean`) only if a row lacks the load average (`load1_mean`), as converted history
+    // files do.
     let lacks_load_average = rows(summary).any(|(_, usage)| usage.load_mean.is_some() && usage.load1_mean.is_none());
     let running = |value: Option<f64>| if lacks_load_average { load(value) } else { None };
 

@@ -1,7 +1,7 @@
 //! `peermon events --follow`.
 //!
 //! Events have ages but no ids, so the command polls the whole log and compares it with the previous reply. An event is
-//! known if that reply had the same content at nearly the same time. This also works with older daemons, and when
+//! known if that reply had the same content at nearly the same time. This also works when
 //! *backfill* (history fetched from peers) inserts events into the middle of the log.
 
 use std::collections::BTreeMap;

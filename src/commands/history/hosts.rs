@@ -21,7 +21,7 @@ impl<'a> KnownHosts<'a> {
         Ok(Self { query, table: query.fetch_host_table()?.table, recorded: OnceCell::new() })
     }
 
-    /// The hosts of the last month. Empty if the daemon is too old to list them.
+    /// The hosts of the last month. Empty if the request fails.
     fn recorded(&self) -> &[HostUsage] {
         let month = HistoryPeriod::last(HistoryPeriod::MONTH_SECONDS);
         self.recorded.get_or_init(|| self.query.fetch_summary(month).map(|summary| summary.hosts).unwrap_or_default())

@@ -70,7 +70,7 @@ pub struct Gpu {
 }
 
 impl Gpu {
-    /// Marks it as unable to run jobs, in a way that older versions read as taken.
+    /// Marks it as unable to run jobs, and as taken for readers of the usage fact alone.
     #[must_use]
     pub fn into_unusable(self, reason: GpuUnusableReason) -> Self {
         Self { unusable: Some(reason), free: Some(false), closed: true, ..self }

@@ -3,7 +3,7 @@
 //! Every GPU occupies a *slot*: its position in each of these facts and its bit in a reservation. A failed card keeps
 //! its slot, so that the reservations and device numbers of the other cards stay valid.
 //!
-//! Facts 19 (`usage`) and 23 (`models`) are complete on their own, because older versions read nothing else. The
+//! Facts 19 (`usage`) and 23 (`models`) are complete on their own. The
 //! other facts refine them and may be absent.
 //!
 //! The sensor process supplies the readings, `publisher` adds the reservations, and `request` matches `--gpu` against
@@ -31,7 +31,7 @@ pub use device::{Gpu, GpuState, GpuUnusableReason, GpuVendor};
 pub use publisher::{GpuPublisher, GpuReservation};
 pub use request::{GpuRequest, GpuRequestError, gpu_inventory};
 
-/// The number of slots per host. Reservation masks and older versions allow no more.
+/// The number of slots per host. Reservation masks allow no more.
 pub const GPUS_MAX: usize = 16;
 
 pub(super) const USAGE_FACT: Fact = Fact::optional(

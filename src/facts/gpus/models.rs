@@ -1,10 +1,10 @@
 //! Encodes the model name and memory size of each GPU in the host metadata. A *slot* is a GPU's position in the host's
 //! list.
 //!
-//! The names are sent in a short form, which is all that older versions read. The full names follow only if the short
+//! The names are sent in a short form. The full names follow only if the short
 //! form lost something.
 //!
-//! Older versions recognise the vendor and MIG instances (partitions of a card) by *markers* in a name, such as
+//! Readers of the short form recognise the vendor and MIG instances (partitions of a card) by *markers* in a name, such as
 //! `Radeon` or `MIG`. Shortening therefore keeps the markers.
 
 use super::{GPUS_MAX, Gpu, GpuVendor};

@@ -93,7 +93,7 @@ impl RecentPlacements {
     /// Adds the recent placements to this host's facts.
     pub fn add_to_facts(&self, now: Timestamp, facts: &mut HostFacts) {
         // List the newest placements with their ages. If the list cannot hold them all, also add a summary with one
-        // count per host. Earlier versions read only the list.
+        // count per host.
         let mut listed = Vec::new();
         let mut job_count = 0;
         let mut jobs_by_host: BTreeMap<NodeId, f64> = BTreeMap::new();

@@ -158,7 +158,7 @@ function toCurve(series, steps, stepSeconds) {
 }
 
 /**
- * The figure that stands for the load. Older daemons recorded only the running tasks.
+ * The figure that stands for the load. Converted history has only the running tasks.
  * @param {Span} span
  * @param {string} loadAverage
  */
