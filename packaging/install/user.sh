@@ -164,9 +164,7 @@ confirm_shared_home() {
 
 confirm_unfinished_jobs() {
     [ -d "${XDG_STATE_HOME:-$HOME/.local/state}/peermon/jobs" ] || return 0
-    code=0
-    "$peermon" wait --all --timeout 1 >/dev/null 2>&1 || code=$?
-    [ $code = 124 ] || return 0
+    "$peermon" jobs --json 2>/dev/null | grep -Eq '"state":"(waiting|running|stalled)"|"retry_pending":true' || return 0
     say "You have unfinished jobs, and those that wait for this daemon cannot start without it. Let them end first"
     say "with peermon wait --all, or move them to another daemon afterwards with peermon cancel and peermon rerun."
     confirm "Uninstall anyway?"

@@ -378,6 +378,9 @@ impl Canceller<'_> {
         }
         if self.is_singled_out(id) || end.state == JobState::Lost {
             self.session.console.info(format_args!("already ended: {}", describe_job_end(id, end)));
+            if let Ok(record) = self.session.store.read(id) {
+                self.session.store.mark_shown(&record);
+            }
         }
     }
 

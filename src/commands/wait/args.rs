@@ -20,7 +20,7 @@ pub struct WaitArgs {
     /// Wait for these jobs: ids, names or quoted patterns
     #[arg(id = "detached_job", value_name = "JOB", required_unless_present_any = ["all", "state", "failed"])]
     pub jobs: Vec<String>,
-    /// Wait for all of your unfinished detached jobs
+    /// Wait for all of your unfinished detached jobs, and count the failures that you have not seen
     #[arg(long, conflicts_with_all = ["detached_job", "failed"])]
     pub all: bool,
     /// The states of the jobs when the wait begins.

@@ -11,10 +11,10 @@ use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::config::values::WaitTime;
 use crate::jobs::lookup::attempts::{AttemptWatcher, describe_retry};
-use crate::jobs::lookup::select::{Scope, Selection, is_unfinished, select};
+use crate::jobs::lookup::deferred_cancel;
+use crate::jobs::lookup::select::{Scope, Selection, select};
 use crate::jobs::lookup::session::JobSession;
 use crate::jobs::lookup::watch::{JobWatcher, POLL_INTERVAL, require_record};
-use crate::jobs::lookup::{deferred_cancel, omissions};
 use crate::jobs::records::{EndRecord, JobProgress, JobRecord, StoredJob};
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::model::Timestamp;
@@ -153,26 +153,20 @@ fn output_directories<'a>(jobs: &'a [StoredJob], ids: &[JobId]) -> BTreeSet<&'a 
 }
 
 fn select_detached_jobs(session: &JobSession, args: &WaitArgs) -> Result<Selection, Failure> {
-    let scope = if args.all { Scope::Unfinished } else { Scope::LatestBatch };
+    let scope = if args.all { Scope::Outstanding } else { Scope::LatestBatch };
     let mut selection = select(session, &args.jobs, &args.filter, scope)?.require_all()?.narrow(session, &args.filter);
     deferred_cancel::resume(session, &selection.snapshot);
-    omissions::warn_of_unseen_failures(session, &selection.unseen_failures);
 
-    // Only jobs with a record have an exit status. A selected job without one is an error, except with `--all`, which
-    // skips it and the finished jobs.
-    let stored = selection.snapshot.stored.iter();
-    let recorded_ids: BTreeSet<JobId> = stored
-        .filter(|job| !args.all || is_unfinished(&session.store, &selection.snapshot, job))
-        .map(|job| job.record.id)
-        .collect();
-    for id in selection.ids.iter().filter(|id| !args.all && !recorded_ids.contains(id)) {
+    // Only jobs with a record have an exit status.
+    let recorded_ids: BTreeSet<JobId> = selection.snapshot.stored.iter().map(|job| job.record.id).collect();
+    for id in selection.ids.iter().filter(|id| !recorded_ids.contains(id)) {
         require_record(&selection.snapshot, *id, "exit status")?;
     }
 
     // A job that waits for a pattern would otherwise wait for itself.
     let enclosing_job = env::var(JOB_ID_VAR).ok().and_then(|id| id.parse().ok());
     let is_enclosing_job = |id: &JobId| Some(*id) == enclosing_job && !selection.explicit_ids.contains(id);
-    selection.ids.retain(|id| recorded_ids.contains(id) && !is_enclosing_job(id));
+    selection.ids.retain(|id| !is_enclosing_job(id));
     Ok(selection)
 }
 

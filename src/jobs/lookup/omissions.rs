@@ -26,17 +26,6 @@ pub(super) fn warn_of_earlier_failures(session: &JobSession, ids: &[JobId], word
     session.console.warn(format_args!("left out {} failed {remedy}", ids.len()));
 }
 
-/// Warns of recent failures that the user has not seen. `wait --all` skips them, because they have already ended.
-pub(crate) fn warn_of_unseen_failures(session: &JobSession, ids: &[JobId]) {
-    let command = match ids.len() {
-        0 => return,
-        1..=LISTED_IDS_MAX => format!("peermon jobs {}", join_ids(ids)),
-        _ => "peermon jobs --state failed,timeout,lost".to_owned(),
-    };
-    let jobs = if ids.len() == 1 { "job" } else { "jobs" };
-    session.console.warn(format_args!("left out {} {jobs} that had already failed; see '{command}'", ids.len()));
-}
-
 pub fn warn_of_unusable_record(session: &JobSession, id: JobId, error: &RecordError) {
     let remedy = match error {
         RecordError::Damaged { .. } => "; to forget the job, remove that directory",

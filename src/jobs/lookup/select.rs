@@ -16,6 +16,7 @@ use super::survey::{Job, survey};
 use super::{StateFilter, batch, is_recent, omissions};
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::excerpt;
+use crate::jobs::control::administrator;
 use crate::jobs::records::{JobProgress, JobStore, StoredJob};
 use crate::model::job::{JOB_LABEL_BYTES_MAX, JobId, JobState};
 use crate::model::job_list::JobScope;
@@ -35,6 +36,8 @@ pub(crate) enum Scope {
     LatestBatch,
     /// The jobs that are unfinished or have left processes, if there are any.
     Unfinished,
+    /// The detached jobs that are unfinished, or have failed without the user having seen that.
+    Outstanding,
 }
 
 /// The jobs that a command acts on.
@@ -50,8 +53,6 @@ pub(crate) struct Selection {
     pub failures: Vec<Failure>,
     /// Whether a job that the user may mean has an unusable record.
     pub is_incomplete: bool,
-    /// If all unfinished jobs were selected: the recent failures that have been neither shown nor rerun.
-    pub unseen_failures: Vec<JobId>,
 }
 
 #[derive(Clone, Copy)]
@@ -64,6 +65,7 @@ pub(crate) struct JobCandidate<'a> {
     has_record: bool,
     is_in_latest_batch: bool,
     has_been_rerun: bool,
+    is_unseen_failure: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -89,6 +91,7 @@ pub(crate) fn candidates<'a>(store: &JobStore, snapshot: &'a JobSnapshot) -> Vec
         has_record: false,
         is_in_latest_batch: true,
         has_been_rerun: false,
+        is_unseen_failure: false,
     };
 
     let listed_ids: BTreeSet<JobId> = snapshot.list.jobs.iter().map(|job| job.id).collect();
@@ -109,6 +112,7 @@ pub(crate) fn candidates<'a>(store: &JobStore, snapshot: &'a JobSnapshot) -> Vec
         has_record: true,
         is_in_latest_batch: !earlier_jobs.contains(&record.id),
         has_been_rerun: rerun_jobs.contains(&record.id),
+        is_unseen_failure: is_unseen_failure(store, job),
         is_listed: listed_ids.contains(&record.id),
         ..plain(record.id, &*record.name, is_open(job))
     });
@@ -123,7 +127,7 @@ pub(crate) fn candidates<'a>(store: &JobStore, snapshot: &'a JobSnapshot) -> Vec
 }
 
 /// Whether the job waits or runs, or another attempt follows it. That attempt may be newer than the snapshot.
-pub(crate) fn is_unfinished(store: &JobStore, snapshot: &JobSnapshot, job: &StoredJob) -> bool {
+fn is_unfinished(store: &JobStore, snapshot: &JobSnapshot, job: &StoredJob) -> bool {
     job.progress == JobProgress::Waiting
         || snapshot.unfinished_start(job).is_some()
         || awaits_retry(store, job)
@@ -149,9 +153,9 @@ pub(crate) fn select(
     // Unlike `ids`, this includes matches outside the scope, so that their failures can get a warning.
     let mut matches: Vec<&JobCandidate> = Vec::new();
     if words.is_empty() {
-        // An old job may still have left processes to cancel.
-        let old_jobs =
-            snapshot.stored.iter().filter(|job| scope != Scope::Unfinished && !is_recent(&session.store, job));
+        // An old job may still await a retry, or have left processes to cancel.
+        let includes_old_jobs = matches!(scope, Scope::Unfinished | Scope::Outstanding);
+        let old_jobs = snapshot.stored.iter().filter(|job| !includes_old_jobs && !is_recent(&session.store, job));
         let old_ids: BTreeSet<JobId> = old_jobs.map(|job| job.record.id).collect();
         matches.extend(candidates.iter().filter(|job| !old_ids.contains(&job.id)));
         ids.extend(matches.iter().filter(|job| is_in_scope(job, scope)).map(|job| job.id));
@@ -187,13 +191,6 @@ pub(crate) fn select(
         omissions::warn_of_earlier_failures(session, &failed_ids, words);
     }
 
-    let mut unseen_failures = Vec::new();
-    if scope == Scope::Unfinished && words.is_empty() {
-        matches.retain(|job| !job.has_been_rerun && !job.is_unfinished);
-        let failed_jobs = failures_among(&matches, &snapshot, filter).into_iter();
-        unseen_failures.extend(failed_jobs.filter(|job| is_unseen(&session.store, job)).map(|job| job.record.id));
-    }
-
     let mut is_incomplete = false;
     for (id, error) in &snapshot.unusable_records {
         // The command itself reports a job that was given by id, unless a filter drops it.
@@ -209,7 +206,7 @@ pub(crate) fn select(
     }
 
     snapshot.retain_jobs(&ids.iter().copied().collect());
-    Ok(Selection { snapshot, ids, explicit_ids, failures, is_incomplete, unseen_failures })
+    Ok(Selection { snapshot, ids, explicit_ids, failures, is_incomplete })
 }
 
 fn failures_among<'a>(jobs: &[&JobCandidate], snapshot: &'a JobSnapshot, filter: &StateFilter) -> Vec<&'a StoredJob> {
@@ -221,10 +218,16 @@ fn failures_among<'a>(jobs: &[&JobCandidate], snapshot: &'a JobSnapshot, filter:
     failed_jobs.filter(|job| ids.contains(&job.record.id)).collect()
 }
 
-/// Whether no command has shown this recent result. A record of an earlier release has no store time, and counts as
-/// shown.
-fn is_unseen(store: &JobStore, job: &StoredJob) -> bool {
-    job.record.store_time().is_some() && is_recent(store, job) && store.shown_at(job.record.id).is_none()
+/// Whether the job has recently failed or been cancelled by root, and the user has neither seen that nor cancelled it. A
+/// record without a store time counts as seen.
+fn is_unseen_failure(store: &JobStore, job: &StoredJob) -> bool {
+    let JobProgress::Ended(_, end) = &job.progress else { return false };
+    let id = job.record.id;
+    (end.state.is_failure() || administrator::has_caused(end))
+        && job.record.store_time().is_some()
+        && is_recent(store, job)
+        && store.shown_at(id).is_none()
+        && store.cancel_request(id).is_none()
 }
 
 /// Whether one of these names or patterns may match a job whose record is unusable.
@@ -290,6 +293,7 @@ fn is_in_scope(job: &JobCandidate, scope: Scope) -> bool {
         Scope::AllBatches => !job.has_been_rerun,
         Scope::LatestBatch => job.has_record && job.is_in_latest_batch && !job.has_been_rerun,
         Scope::Unfinished => job.is_unfinished || job.is_listed,
+        Scope::Outstanding => job.has_record && (job.is_unfinished || job.is_unseen_failure && !job.has_been_rerun),
     }
 }
 
@@ -436,6 +440,7 @@ mod tests {
             has_record: true,
             is_in_latest_batch: true,
             has_been_rerun: false,
+            is_unseen_failure: false,
         })
     }
 

@@ -61,6 +61,20 @@ fn trial_becomes_system_installation() {
 }
 
 #[test]
+fn unseen_timeout_is_no_unfinished_job() {
+    check_scenario(
+        r#"
+exits 0 './install.sh --user'
+exits 0 'cd; peermon run --detach --time 1s -- sleep 100'
+eventually exits 0 'peermon jobs | grep -w timeout'
+exits 0 './install.sh --uninstall --user'
+lacks 'unfinished jobs'
+same "$(find ~ada -name shown)" ''
+"#,
+    );
+}
+
+#[test]
 fn newcomer_returns_to_shared_queue() {
     check_scenario("newcomer_returns_to_shared_queue");
 }
