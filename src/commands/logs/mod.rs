@@ -229,14 +229,14 @@ impl JobLog<'_> {
             return self.print_local_file(watcher);
         }
 
-        let remote =
-            RemoteHost::new(&self.session.settings, &self.session.daemon, &host, self.snapshot.host(&host), &ssh, true);
         // To follow the log, name the process that writes it. The remote host sends new output while that one runs.
         let writer = watcher.is_some().then(|| self.start.owner.clone());
-        match self
-            .session
-            .log_in_unless_failed(&place, || remote.print_log(path, self.last_lines, writer, self.output.writer()))
-        {
+        let result = self.session.log_in_unless_failed(&place, || {
+            RemoteHost::new(&self.session.settings, &self.session.daemon, &host, self.snapshot.host(&host), &ssh, true)
+                .with_recorded_address(&host, self.start.address)
+                .print_log(path, self.last_lines, writer, self.output.writer())
+        });
+        match result {
             Ok(()) => Ok(OutputState::Open),
             Err(RemoteError::OutputClosed) => Ok(OutputState::Closed),
             Err(error @ RemoteError::Login { .. }) if has_output && is_current => {

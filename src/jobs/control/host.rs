@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use super::stop::JobOwners;
-use super::{Action, LiveDetails, Outcome, Outcomes, REPLY_BANNER, Request, TargetJob, log, stop};
+use super::{Action, LiveDetails, OTHER_HOST_PREFIX, Outcome, Outcomes, REPLY_BANNER, Request, TargetJob, log, stop};
 use crate::client::DaemonSelector;
 use crate::config::Environment;
 use crate::jobs::detached;
@@ -126,7 +126,7 @@ impl LocalJobs<'_> {
             Err(error) if !matches!(error, RecordError::Missing) => Outcome::Failed(error.to_string()),
             // The owner is on another host, so its absence here proves nothing.
             _ if is_running.is_none() && owner.host != local_hostname() => {
-                Outcome::Failed(format!("the login reached {} instead of {}", local_hostname(), owner.host))
+                Outcome::Failed(format!("{OTHER_HOST_PREFIX} {} instead of {}", local_hostname(), owner.host))
             }
             _ => {
                 // No end is recorded, and the owner has died or is hidden in another container with this host name.

@@ -23,6 +23,9 @@ use crate::model::job::JobId;
 /// Separates the reply from whatever the login shell prints.
 const REPLY_BANNER: &str = "peermon-job-reply-1";
 
+/// Starts the reason in [`Outcome::Failed`] if a host is asked about another host's job.
+const OTHER_HOST_PREFIX: &str = "the login reached";
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Request {
     /// The reply is an [`Outcomes`], as JSON. `store` is the path of the caller's records, which the host may share.

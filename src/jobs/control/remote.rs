@@ -4,6 +4,7 @@
 //! *banner*) that it is ready for the request, and with another that its reply follows.
 
 use std::io::{self, BufRead, BufReader, Write};
+use std::net::IpAddr;
 use std::path::Path;
 use std::process::{ChildStdin, ChildStdout};
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use crossbeam::atomic::AtomicCell;
 use crossbeam::channel::{Receiver, RecvTimeoutError, bounded};
 
 use super::concurrency::LoginPermit;
-use super::{Action, LiveDetails, Outcomes, REPLY_BANNER, Request, TargetJob};
+use super::{Action, LiveDetails, OTHER_HOST_PREFIX, Outcome, Outcomes, REPLY_BANNER, Request, TargetJob};
 use crate::cli::settings::LoadedSettings;
 use crate::client::DaemonSelector;
 use crate::jobs::caller::bootstrap;
@@ -27,6 +28,7 @@ use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::route::Route;
 use crate::model::job::JobId;
 use crate::model::{HostView, NodeId};
+use crate::os::net::resolver::PendingNameLookups;
 use crate::os::threads;
 
 /// A host that gossip reports as down still gets a short attempt, because it may only have lost its daemon.
@@ -53,6 +55,12 @@ pub(crate) enum RemoteError {
 }
 
 impl RemoteError {
+    /// A host whose address another has taken is unreachable.
+    fn address_taken(address: IpAddr) -> Self {
+        let message = format!("another host answers at {address}");
+        Self::Login { cause: LoginError::Network(message.clone()), message }
+    }
+
     pub fn is_unreachable(&self) -> bool {
         matches!(self, Self::Login { cause: LoginError::Network(_), .. })
     }
@@ -84,6 +92,8 @@ impl RemoteError {
 pub(crate) struct RemoteHost {
     ssh: SshCommand,
     id: Option<NodeId>,
+    /// Set if ssh connects to the address in a job's record, which another host may have taken since.
+    recorded_address: Option<IpAddr>,
     may_prompt: bool,
     shared_network_owner: Option<String>,
 }
@@ -113,7 +123,24 @@ impl RemoteHost {
         let ssh = if may_prompt { ssh } else { ssh.with_options(&[("BatchMode", "yes".to_owned())]) };
 
         let shared_network_owner = daemon.shared_network_owner().map(str::to_owned);
-        Self { ssh, id: view.map(|view| view.id), may_prompt, shared_network_owner }
+        Self { ssh, id: view.map(|view| view.id), recorded_address: None, may_prompt, shared_network_owner }
+    }
+
+    /// Connects to `address` if neither the table, ssh's configuration nor the name service knows the host `name`.
+    pub fn with_recorded_address(self, name: &str, address: Option<IpAddr>) -> Self {
+        let (None, Some(address)) = (self.id, address) else { return self };
+        let config = self.ssh.effective_config();
+        if config.mapped_hostname(name).is_some() {
+            return self;
+        }
+        let timeout = Duration::from_secs(CONNECT_TIMEOUT_SECONDS.into());
+        if PendingNameLookups::start([name]).definite_addresses(timeout).is_some_and(|found| !found.is_empty()) {
+            return self;
+        }
+
+        let alias = config.host_key_alias.unwrap_or_else(|| name.to_owned());
+        let ssh = self.ssh.with_options(&[("HostName", address.to_string()), ("HostKeyAlias", alias)]);
+        Self { ssh, recorded_address: Some(address), ..self }
     }
 
     pub fn perform_job_action(
@@ -126,11 +153,21 @@ impl RemoteHost {
         let daemon = self.id.map(|id| DaemonLocator::new(id, daemon));
         let request = Request::Jobs { action, jobs: jobs.to_vec(), store: store.path().into(), daemon };
         let timeout = (!self.may_prompt).then_some(NON_INTERACTIVE_TIMEOUT);
-        self.send_request(&request, timeout, |mut reply| {
+        let recorded_address = self.recorded_address;
+        let outcomes: Outcomes = self.send_request(&request, timeout, |mut reply| {
             let mut line = String::new();
             reply.read_line(&mut line)?;
             Ok(serde_json::from_str(&line)?)
-        })
+        })?;
+
+        // Hosts that were installed from one image may share a key, so the login can succeed on another.
+        let is_other_host = outcomes
+            .iter()
+            .all(|(_, outcome)| matches!(outcome, Outcome::Failed(reason) if reason.starts_with(OTHER_HOST_PREFIX)));
+        match recorded_address {
+            Some(address) if is_other_host => Err(RemoteError::address_taken(address)),
+            _ => Ok(outcomes),
+        }
     }
 
     /// Asks about a running job whose supervisor is process `pid`.
@@ -218,10 +255,10 @@ impl RemoteHost {
             }
             (None, Some(EXIT_SSH_FAILED) | None) => {
                 let ssh_stderr = messages.read();
-                Err(RemoteError::Login {
-                    cause: LoginError::from_messages(&ssh_stderr),
-                    message: last_line(&ssh_stderr),
-                })
+                match (LoginError::from_messages(&ssh_stderr), self.recorded_address) {
+                    (LoginError::ChangedHostKey, Some(address)) => Err(RemoteError::address_taken(address)),
+                    (cause, _) => Err(RemoteError::Login { cause, message: last_line(&ssh_stderr) }),
+                }
             }
             (None, Some(0)) => Err(RemoteError::Failed("found no current peermon".to_owned())),
             _ => Err(RemoteError::Failed(last_line(&messages.read()))),

@@ -268,6 +268,7 @@ impl DetachedLaunch {
             at: clock::wall_seconds(),
             hosts: hosts.iter().map(|host| host.name.clone()).collect(),
             owner: supervisor.map_or_else(HostProcess::this_process, Ok).map_err(record_start_error)?,
+            address: if let [host] = hosts { Some(host.address) } else { None },
         };
 
         // The log exists by now, but NFS may have cached its absence since the check at submission.

@@ -71,7 +71,7 @@ impl DetachedJob {
 
         let owner = HostProcess::this_process().map_err(to_setup_error)?;
         let _ = send_to_caller(&SupervisorMessage::Owner(owner.clone()));
-        let start = StartRecord { at: clock::wall_seconds(), hosts: vec![host.clone()], owner };
+        let start = StartRecord { at: clock::wall_seconds(), hosts: vec![host.clone()], owner, address: None };
         Ok(Self {
             record: record.clone(),
             start,

@@ -6,6 +6,7 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::slice;
 
 use crate::cli::args::ClientArgs;
@@ -186,7 +187,8 @@ impl<'a> JobSession<'a> {
                 snapshot.table.as_ref().map(|table| table.own),
             )),
             JobLocation::Remote { host, ssh } => {
-                let remote = RemoteHost::new(settings, daemon, host, snapshot.host(host), ssh, may_prompt);
+                let remote = RemoteHost::new(settings, daemon, host, snapshot.host(host), ssh, may_prompt)
+                    .with_recorded_address(host, snapshot.recorded_address(host));
                 let ask = || remote.perform_job_action(action, subjects, store, daemon);
                 match snapshot.host(host) {
                     Some(view) if may_be_polled => detached::queries::ask_unless_refused(store, view.id, ssh, ask),
@@ -276,6 +278,16 @@ impl JobSnapshot {
             };
             hosts.iter().filter(is_match).min_by_key(|host| host.state)
         })
+    }
+
+    /// The address that host `name` had when it last started one of these jobs.
+    fn recorded_address(&self, name: &str) -> Option<IpAddr> {
+        let starts = self.stored.iter().filter_map(|job| match &job.progress {
+            JobProgress::Started(start) | JobProgress::Ended(Some(start), _) => Some(start),
+            JobProgress::Waiting | JobProgress::Ended(None, _) => None,
+        });
+        let starts_on_host = starts.filter(|start| start.address.is_some() && start.hosts[0].as_str() == name);
+        starts_on_host.max_by_key(|start| start.at)?.address
     }
 
     pub fn local_host_view(&self) -> Option<&HostView> {

@@ -3,6 +3,7 @@
 
 use std::ffi::OsString;
 use std::io;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -136,6 +137,9 @@ pub(crate) struct StartRecord {
     /// The process that writes the log and the [`EndRecord`]: the supervisor or, for several hosts, the coordinator on the
     /// submitting host.
     pub owner: HostProcess,
+    /// The address of a single host, for when neither the daemon nor DNS knows its name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<IpAddr>,
 }
 
 /// How a job ended.

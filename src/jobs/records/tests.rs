@@ -37,7 +37,7 @@ pub(crate) fn sample_start() -> StartRecord {
         pid: 4242,
         start_ticks: 900_000,
     };
-    StartRecord { at: 1_800_000_060, hosts: vec!["node3".parse().unwrap()], owner }
+    StartRecord { at: 1_800_000_060, hosts: vec!["node3".parse().unwrap()], owner, address: None }
 }
 
 fn failure() -> EndRecord {

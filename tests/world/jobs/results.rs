@@ -189,3 +189,61 @@ same "$(<output)" ''
 "#,
     );
 }
+
+/// Starts the job `$id` on node3, whose name does not resolve. Then host 2's daemon has not heard of node3 for an hour.
+const FORGOTTEN_HOST: &str = r#"
+start_ada_network 0 0
+echo '127.0.0.1 localhost' >$LAB_DIR/2/hosts
+echo 'hosts: files' >/tmp/nsswitch.conf
+on 2 mount --bind /tmp/nsswitch.conf /etc/nsswitch.conf
+printf "[ssh]\nnames = ['node*']\n" >$ADA/.config/peermon/peermon.toml
+echo "node3 $(host_key 3)" >$ADA/.ssh/known_hosts
+id=$(submit --exclude node4 --log log -- ./job)
+eventually has_started $id
+eventually has_no 'hold launch|^ssh'
+
+for host in 1 2 3 4; do stop_daemon $host; done
+cc -shared -fPIC -o /tmp/shifted_clock.so /tmp/shifted_clock.c -ldl
+LD_PRELOAD=/tmp/shifted_clock.so SUSPEND_MARKER=/tmp/hours start_daemon 2
+eventually on 2 peermon jobs --all
+echo >/tmp/hours
+"#;
+
+#[track_caller]
+fn check_with_forgotten_host(script: &str) {
+    let source = include_str!("../../support/shifted_clock.c");
+    check(&format!("cat >/tmp/shifted_clock.c <<'END'\n{source}END\n{FORGOTTEN_HOST}{script}"));
+}
+
+#[test]
+fn nameless_host_is_asked_by_address() {
+    check_with_forgotten_host(
+        r#"
+same "$(job_field 2 $id state) $(job_field 2 $id reason)" 'running None'
+exits 0 '' on 2 peermon logs $id >output
+same "$(<output) $(<$LAB_DIR/stderr.log)" 'started '
+exits 0 'cancelled 1 job' on 2 peermon cancel $id
+has_state 2 $id cancelled
+"#,
+    );
+}
+
+#[test]
+fn job_of_absent_nameless_host_is_lost() {
+    check_with_forgotten_host(
+        r#"
+power_off 3
+has_state 2 $id lost
+
+add_address 4 eth4 $NET.3
+start_sshd 4 -o ListenAddress=$NET.3
+on 2 ip neighbour flush all
+eventually on 2 ssh-keyscan $NET.3
+has_state 2 $id lost
+
+# The same if both hosts have one key.
+echo "node3 $(host_key 4)" >$ADA/.ssh/known_hosts
+has_state 2 $id lost
+"#,
+    );
+}
