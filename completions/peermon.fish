@@ -431,7 +431,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand wait" -l state -d 'Selec
 complete -c peermon -n "__fish_peermon_using_subcommand wait" -s t -l timeout -d 'Give up after TIME, such as 10m, and exit with 124; the jobs continue' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand wait" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand wait" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand wait" -l all -d 'Wait for all of your unfinished detached jobs'
+complete -c peermon -n "__fish_peermon_using_subcommand wait" -l all -d 'Wait for all of your unfinished detached jobs, and count the failures that you have not seen'
 complete -c peermon -n "__fish_peermon_using_subcommand wait" -l failed -d 'Select only jobs that failed, timed out or were lost, and have not been rerun'
 complete -c peermon -n "__fish_peermon_using_subcommand wait" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand wait" -s h -l help -d 'Print help (see more with \'--help\')'

@@ -43,6 +43,13 @@ const UNFOLDED_ROWS_MAX: usize = 20;
 /// not rerun, but only this many each of the first waiting jobs, the first stalled ones and the latest successes.
 const FOLDED_ROWS_PER_STATE: usize = 3;
 
+#[derive(Clone, Copy)]
+enum Layout {
+    /// NAME shows the command of an unnamed job, which makes the table narrower.
+    Terminal,
+    Pipe,
+}
+
 /// What only the record of a detached job knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DetachedJobDetails {
@@ -156,11 +163,11 @@ impl JobRow<'_> {
             return Some(note.to_owned());
         }
 
-        let Resources { gpus, cpus, .. } = self.summary.resources;
-        Some(match (self.summary.reason?, self.available_memory_mib) {
-            (reason @ WaitReason::Memory, Some(mib)) => {
-                format!("{reason} (at most {} available)", units::format_mib(mib))
-            }
+        let Resources { gpus, cpus, memory_mib } = self.summary.resources;
+        // A figure that covers the request explains nothing: hosts also count memory that they have just promised.
+        let available_memory = self.available_memory_mib.and_then(|mib| units::format_mib_below(mib, memory_mib));
+        Some(match (self.summary.reason?, available_memory) {
+            (reason @ WaitReason::Memory, Some(available)) => format!("{reason} (at most {available} available)"),
             (reason @ WaitReason::Gpus, _) => self.format_shortage(reason, gpus.into(), "GPU"),
             (reason @ WaitReason::Cpus, _) => self.format_shortage(reason, cpus, "CPU"),
             (reason, _) => reason.to_string(),
@@ -179,17 +186,16 @@ impl JobRow<'_> {
 
     /// The text under each of [`HEADINGS`], which is empty if there is nothing to show.
     ///
-    /// `differences` is given only for terminals. COMMAND then shows the words that tell the job from similar ones,
-    /// such as `--lr 0.1`. An unnamed job's command therefore moves from COMMAND to NAME.
-    fn cells(self, show_user: bool, differences: Option<&BTreeMap<JobId, String>>) -> [String; HEADINGS.len()] {
+    /// COMMAND shows `difference`, the words that tell the job from similar ones, such as `--lr 0.1`.
+    fn cells(self, show_user: bool, difference: Option<String>, layout: Layout) -> [String; HEADINGS.len()] {
         let job = self.summary;
-        let mut command =
+        let unnamed_command =
             if job.label.is_none() { self.record.map(|record| shorten_command(&record.command_text)) } else { None };
-        let mut name = None;
-        if let Some(differences) = differences {
-            name = command;
-            command = differences.get(&job.id).cloned();
-        }
+        let (name, command) = match (layout, unnamed_command, difference) {
+            (Layout::Terminal, command, difference) => (command, difference),
+            (Layout::Pipe, Some(command), Some(difference)) => (None, Some(format!("{command}: {difference}"))),
+            (Layout::Pipe, command, difference) => (None, command.or(difference)),
+        };
 
         [
             job.id.to_string(),
@@ -247,7 +253,7 @@ pub(super) fn format_resources(Resources { gpus, cpus, memory_mib }: Resources) 
 /// An aligned table without the columns that are empty in every row. Empty if there are no rows.
 #[must_use]
 pub fn format_table(rows: &[JobRow<'_>], show_user: bool, style: ColourStyle) -> String {
-    format_rows(rows, show_user, None, style)
+    format_rows(rows, show_user, &command_differences(rows), Layout::Pipe, style)
 }
 
 /// Like [`format_table`], but narrower, and with totals. If `may_fold`, a long list keeps only what is new or needs attention.
@@ -276,11 +282,7 @@ pub fn format_for_terminal(rows: &[JobRow<'_>], show_user: bool, may_fold: bool,
         }
     }
 
-    let differences = sweeps::differences(rows.iter().filter_map(|row| {
-        let command = &row.record?.command_text;
-        Some((row.summary.id, row.summary.label.clone().unwrap_or_else(|| shorten_command(command)), command.clone()))
-    }));
-    let mut text = format_rows(&shown_rows, show_user, Some(&differences), style);
+    let mut text = format_rows(&shown_rows, show_user, &command_differences(rows), Layout::Terminal, style);
     if shown_rows.len() < rows.len() {
         let hidden_count = rows.len() - shown_rows.len();
         text += &format!("({hidden_count} not shown; to list them, use --state or a pipe)\n");
@@ -297,14 +299,22 @@ pub fn format_for_terminal(rows: &[JobRow<'_>], show_user: bool, may_fold: bool,
     text
 }
 
+fn command_differences(rows: &[JobRow<'_>]) -> BTreeMap<JobId, String> {
+    sweeps::differences(rows.iter().filter_map(|row| {
+        let command = &row.record?.command_text;
+        Some((row.summary.id, row.summary.label.clone().unwrap_or_else(|| shorten_command(command)), command.clone()))
+    }))
+}
+
 fn format_rows(
     rows: &[JobRow<'_>],
     show_user: bool,
-    differences: Option<&BTreeMap<JobId, String>>,
+    differences: &BTreeMap<JobId, String>,
+    layout: Layout,
     style: ColourStyle,
 ) -> String {
     let styled_cells = |row: &JobRow<'_>| {
-        let mut cells = row.cells(show_user, differences).map(Cell::from);
+        let mut cells = row.cells(show_user, differences.get(&row.summary.id).cloned(), layout).map(Cell::from);
         for (cell, heading) in cells.iter_mut().zip(HEADINGS) {
             if heading == "STATE" {
                 cell.emphasis = state_emphasis(row.summary.state);

@@ -15,6 +15,12 @@ pub fn format_mib(mib: u32) -> String {
     format_bytes(u64::from(mib) << 20)
 }
 
+/// Like [`format_mib`], but only if the text is less than that of `limit_mib`.
+pub fn format_mib_below(mib: u32, limit_mib: u32) -> Option<String> {
+    let text = format_mib(mib);
+    (mib < limit_mib && text != format_mib(limit_mib)).then_some(text)
+}
+
 /// Formats bytes in the largest unit that gives at least 1: `17 B`, `1.5 KiB`, `128 MiB`.
 pub fn format_bytes(bytes: u64) -> String {
     if bytes < 1024 {

@@ -13,7 +13,7 @@ use super::{DaemonConnection, GrantedReservation, HostSelectionRound, Reservatio
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::render::fold::CommonDomain;
-use crate::cli::render::units::format_mib;
+use crate::cli::render::units::{format_mib, format_mib_below};
 use crate::client::{Client, HostTable};
 use crate::facts::QueueState;
 use crate::model::job::{AnswerDetails, WaitReason};
@@ -166,11 +166,14 @@ impl ReservationRequester {
         Failure::new(Exit::NoEligibleHost, message + &self.memory_note(table).unwrap_or_default(), hint)
     }
 
-    /// Shows whether a request that lacks memory is anywhere near to starting.
+    /// Shows whether a request that lacks memory is anywhere near to starting. A figure that covers the request
+    /// is omitted.
     fn memory_note(&self, table: &HostTable) -> Option<String> {
         self.waiter.wait_reason().filter(|reason| *reason == WaitReason::Memory)?;
         let asked_hosts = table.hosts.iter().filter(|host| self.waiter.has_asked(host.id));
         let most_mib = QueueState::most_available_memory_mib(asked_hosts)?;
+        format_mib_below(most_mib, self.job.resources.memory_mib.max(self.job.min_free_memory_mib))?;
+
         if most_mib.abs_diff(self.reported_memory_mib.get()) > most_mib / MEMORY_REPORT_STEPS {
             self.reported_memory_mib.set(most_mib);
         }

@@ -106,24 +106,61 @@ fn unseen_failure_stays_in_batch() {
 }
 
 #[test]
-fn wait_all_warns_of_unseen_failures() {
+fn wait_all_counts_unseen_failures_once() {
     let user = User::new();
     let done = user.finish_job("fit", "true");
     let named = user.finish_job("fit", "false");
     let unnamed = user.finish_submission(user.0.command("run --detach").arg("false"));
-
-    let warning = user.expect(0, "wait --all").stderr;
-    assert!(warning.contains(&named) && warning.contains(&unnamed) && !warning.contains(&done), "{warning}");
     assert_eq!(user.expect(0, "wait --all --state running").stderr, "");
     assert!(!user.expect(0, "cancel --all").stderr.contains("failed"));
+    user.expect(0, "jobs --json");
 
     let rerun = user.finish_submission(&mut user.0.hosts[0].job_command(&format!("rerun {named}")));
-    let warning = user.expect(0, "wait --all").stderr;
-    assert!(warning.contains(&rerun) && !warning.contains(&named), "{warning}");
-
-    let (_, suggestion) = warning.split_once("'peermon ").unwrap();
-    user.expect(0, suggestion.trim_end_matches(['\'', '\n']));
+    let messages = user.expect(1, "wait --all").stderr;
+    assert!(messages.contains(&rerun) && messages.contains(&unnamed), "{messages}");
+    assert!(!messages.contains(&named) && !messages.contains(&done), "{messages}");
     assert_eq!(user.expect(0, "wait --all").stderr, "");
+}
+
+#[test]
+fn wait_all_ignores_handled_failures() {
+    let user = User::new();
+    for command in ["jobs ID", "cancel ID"] {
+        let id = user.finish_job("shown", "false");
+        user.expect(0, &command.replace("ID", &id));
+        user.expect(0, "wait --all");
+    }
+
+    expect_exit(0, &mut user.0.shell("run --detach --name cancelled", "exec sleep 100"));
+    user.expect(0, "cancel cancelled");
+    user.expect(0, "wait --all");
+
+    let repaired = user.finish_submission(&mut user.0.shell("run --detach", "! mkdir ~/tried"));
+    user.finish_submission(&mut user.0.hosts[0].job_command(&format!("rerun {repaired}")));
+    user.expect(0, "wait --all");
+
+    let lost = user.lose_job("dismissed");
+    user.expect(0, &format!("cancel --force {lost}"));
+    user.expect(0, "wait --all");
+}
+
+#[test]
+fn pipe_tells_jobs_apart() {
+    let user = User::new();
+    let padding = "a-word-that-fills-the-column";
+    let mut jobs = Vec::new();
+    for options in ["run --detach --name fit", "run --detach"] {
+        for seed in ["17", "18"] {
+            let id = user.finish_submission(user.0.command(options).args(["true", padding, "--seed", seed, padding]));
+            jobs.push((id, format!("--seed {seed}")));
+        }
+    }
+
+    let list = user.expect(0, "jobs").stdout;
+    assert_eq!(list.lines().count(), 1 + jobs.len(), "{list}");
+    for (id, difference) in jobs {
+        assert_mentions(list.lines().find(|line| line.starts_with(&id)).unwrap(), &difference);
+    }
 }
 
 #[test]

@@ -11,6 +11,20 @@ fn memory_shortage_names_what_is_available() {
     cluster.hosts[0].wait_for("jobs", "not enough memory (at most 11.0 GiB available)");
 }
 
+#[test]
+fn memory_figure_never_covers_request() {
+    let cluster = Cluster::start(&[0]);
+    cluster.hosts[0].write("proc/meminfo", "MemTotal: 67108864 kB\nMemFree: 4194304 kB\nMemAvailable: 16777216 kB\n");
+    cluster.hosts[0].wait_for("query --all --json", r#""memory_total_bytes":68719476736"#);
+    let running = cluster.spawn("run --memory 10G", "echo started; cat");
+    running.first_line();
+
+    let waiting = cluster.spawn("run --memory 10G", "true");
+    let message = waiting.wait_for_lines("stderr", "memory", 1).remove(0);
+    assert!(!message.contains("is about"), "{message}");
+    cluster.hosts[0].wait_for("jobs", "not enough memory\n");
+}
+
 /// Returns the first message of a job that waits for node1's busy GPU, after one that waits for `condition`.
 fn message_behind(cluster: &Cluster, condition: &str) -> String {
     let running = cluster.spawn("run --gpu 1 --where name==node1", "echo started; cat");

@@ -266,7 +266,7 @@ pm wait --timeout 200 fit
 same "$(on_terminal jobs --state done | grep -o ' --seed [0-9]*$' | sort -u | wc -l)" 21
 same "$(on_terminal logs $(head -2 ids) | grep -c '^==> .* fit: --seed [12] <==$')" 2
 same "$(pm logs $(head -2 ids) | grep -c '^==> .* fit <==$')" 2
-same "$(pm jobs | grep -vc -e --seed)" 22
+same "$(pm jobs | grep -o ' --seed [0-9]*$' | sort -u | wc -l) $(pm jobs | wc -l)" '21 22'
 
 for number in 4 5; do submit --name twice -- echo $number and then $number; done
 pm wait --timeout 200 twice
