@@ -43,10 +43,7 @@ pub(crate) fn serve() -> io::Result<()> {
         Request::LogTail { path, writer, lines } => serve_log(Path::new(&path), Some(lines), writer.as_ref()),
         Request::Note { id, pid } => {
             let note = JobStore::open(&Environment::of_process())?.note(id);
-            let reply = match pid {
-                Some(pid) => serde_json::to_string(&LiveDetails { note, memory: MemoryUse::read(id, pid) })?,
-                None => note.unwrap_or_default(),
-            };
+            let reply = serde_json::to_string(&LiveDetails { note, memory: MemoryUse::read(id, pid) })?;
             write!(stdout, "{reply}")
         }
     }

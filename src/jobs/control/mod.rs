@@ -35,9 +35,9 @@ enum Request {
     /// Like [`Request::Log`], for the last lines. As a field of `Log`, `lines` would be ignored by an older peermon,
     /// which would send the whole file.
     LogTail { path: OsString, writer: Option<HostProcess>, lines: u64 },
-    /// The reply is the job's *note*, if any: a line that explains why it is still running. With the `pid` of the job's
-    /// supervisor, the reply is [`LiveDetails`] as JSON, except from an older peermon.
-    Note { id: JobId, pid: Option<u32> },
+    /// The reply is [`LiveDetails`] as JSON, with the job's *note*, if any: a line that explains why it is still
+    /// running. `pid` is the job's supervisor.
+    Note { id: JobId, pid: u32 },
 }
 
 /// What only its host knows about a running job.

@@ -172,13 +172,8 @@ impl RemoteHost {
 
     /// Asks about a running job whose supervisor is process `pid`.
     pub fn fetch_details(self, id: JobId, pid: u32) -> Result<LiveDetails, RemoteError> {
-        let request = Request::Note { id, pid: Some(pid) };
-        let reply = self.send_request(&request, Some(NON_INTERACTIVE_TIMEOUT), io::read_to_string)?;
-        if let Ok(details) = serde_json::from_str(&reply) {
-            return Ok(details);
-        }
-        // An older peermon ignores `pid`, and replies with the job's note as plain text.
-        Ok(LiveDetails { note: Some(reply).filter(|note| !note.is_empty()), memory: None })
+        let request = Request::Note { id, pid };
+        self.send_request(&request, Some(NON_INTERACTIVE_TIMEOUT), |reply| Ok(serde_json::from_reader(reply)?))
     }
 
     /// Copies a file or its last lines to `output`, and what is appended to it while `writer` runs.

@@ -138,14 +138,10 @@ impl<'a> JobSession<'a> {
         };
 
         let snapshot = JobSnapshot { table: Some(table), ..JobSnapshot::default() };
-        let failure = match client.list_jobs(scope) {
-            Ok(list) => return JobSnapshot { list, ..snapshot },
-            Err(error) if error.is_unsupported_request() => {
-                Failure::new(Exit::NoDaemon, "this host's daemon is too old to list jobs", "upgrade and restart it")
-            }
-            Err(error) => client_failure(&error, &self.daemon),
-        };
-        JobSnapshot { daemon_error: Some(failure), ..snapshot }
+        match client.list_jobs(scope) {
+            Ok(list) => JobSnapshot { list, ..snapshot },
+            Err(error) => JobSnapshot { daemon_error: Some(client_failure(&error, &self.daemon)), ..snapshot },
+        }
     }
 
     /// Calls `log_in`, unless a login to `place` has already failed.
