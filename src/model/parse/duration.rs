@@ -79,11 +79,11 @@ mod tests {
     #[test]
     fn parses_durations_with_unit_suffixes() {
         for (text, seconds) in
-            [("30", 30), ("30M", 1800), ("30min", 1800), ("2H", 7200), ("1.5d", 129_600), ("2000ms", 2)]
+            [("30", 30), ("30M", 1800), ("30min", 1800), ("2H", 7200), ("1.5d", 129_600), ("2000ms", 2), (".5h", 1800)]
         {
             assert_eq!(parse(text), Ok(Duration::from_secs(seconds)), "{text}");
         }
-        for text in ["", "s", "-1", "-1s", "nan", "inf", "1h30", "2G", "5%", "1mo", "1,5h", "1e19", "1:30"] {
+        for text in ["", "s", "-1", "-1s", "nan", "inf", "1h30", "1 30m", "2G", "5%", "1mo", "1,5h", "1e19", "1:30"] {
             assert!(parse(text).is_err(), "{text}");
         }
     }
