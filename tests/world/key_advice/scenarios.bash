@@ -47,7 +47,7 @@ everything_works() {
 readme_line_in_crontab() {
     local readme='/mnt/the source/README.md' line job
     line=$(grep '^peermon dns-update' "$readme" | sed s/cs.example.edu/lab.test/)
-    job=$(grep -o 'out=[^`]*LINE[^`]*' "$readme")
+    job=$(grep -o 'out=..LINE[^`]*' "$readme")
     job=(env -i HOME=/root PATH=/usr/bin:/bin sh -c "${job/LINE/$line}")
     as_ada "$INSTALL --links"
     eventually as_ada 'peermon query'
