@@ -285,8 +285,10 @@ impl CoreThread {
         }
 
         let mut sample = self.complete_sample(sample);
+        let metadata_len_max = self.fit_metadata(&mut sample);
+        facts::add_warnings(self.warnings.current(), &mut sample, metadata_len_max);
         if let Some(consumers) = self.consumers.to_publish(sharing) {
-            consumers.add_to_facts(&mut sample, self.address_tracker.metadata_bytes_available());
+            consumers.add_to_facts(&mut sample, metadata_len_max);
         }
         reservations::update_ledger(&mut self.transport, &self.settings, &sample);
         self.transport.publish_local_sample(&sample);
@@ -542,14 +544,25 @@ impl CoreThread {
 
         self.recent_placements.add_to_facts(now, &mut sample);
         self.settings.scheduling.add_to_facts(&mut sample);
+        sample
+    }
 
-        let metadata_len_max = self.address_tracker.metadata_bytes_available();
+    /// Omits the labels and facts for which the host metadata has no room. Returns the room for facts, in bytes.
+    fn fit_metadata(&mut self, sample: &mut HostFacts) -> usize {
+        let (configured, _) = HostFacts::decode(None, &self.address_tracker.identity().encoded_metadata);
+        let (omitted_labels, metadata_len_max) =
+            sample.labels_to_omit(&configured.labels, self.address_tracker.metadata_bytes_available());
+        if self.transport.membership.omit_labels(&omitted_labels) {
+            for label in omitted_labels {
+                warn!("host metadata is too large, so the label {label} is omitted; use fewer or shorter labels");
+            }
+        }
+
         let omitted_fact_count = sample.trim_metadata(metadata_len_max);
         if std::mem::replace(&mut self.omitted_fact_count, omitted_fact_count) < omitted_fact_count {
             warn!("host metadata is too large, so {omitted_fact_count} facts are omitted; use fewer or shorter labels");
         }
-        facts::add_warnings(self.warnings.current(), &mut sample, metadata_len_max);
-        sample
+        metadata_len_max
     }
 
     /// Runs the default sshd check, unless this host accepts no work.

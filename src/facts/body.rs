@@ -6,13 +6,13 @@
 
 use std::borrow::Cow;
 
-use super::FACTS;
 use super::activity::ACTIVITY_FACT;
 use super::custom::ORIGINAL_TEXT_FACT;
 use super::disk_used::DISK_USED_FACT;
 use super::fact::{Encoding, FactKind};
 use super::processor::PROCESSOR_FACT;
 use super::recent_load::PEAK_FACT;
+use super::{FACTS, checks, custom, drain, flags, gpus, physical_cores, scheduling, space};
 use crate::model::cbor::limits::REPORT_LEN_MAX;
 use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::{Body, Label, LocalSample, OptionalFacts};
@@ -22,6 +22,21 @@ const FACT_HEADER_BYTES_MAX: usize = 5;
 
 /// Upper bound on the size of a report without its body: host id, hash-chain link, sequence number and flags.
 const REPORT_HEADER_BYTES_MAX: usize = 64;
+
+/// The optional metadata facts by which peers choose hosts and GPUs. Labels and other facts make room for them.
+const SCHEDULING_FACTS: [u32; 11] = [
+    flags::HOST_FLAGS_FACT.number,
+    space::DISK_SPACE_FACT.number,
+    gpus::SHORT_MODEL_NAMES_FACT.number,
+    custom::CUSTOM_KEYS_FACT.number,
+    drain::DRAIN_FACT.number,
+    checks::WORST_CHECK_RESULT_FACT.number,
+    gpus::LAYOUT_FACT.number,
+    gpus::FULL_MODEL_NAMES_FACT.number,
+    gpus::DRIVER_MEMORY_FACT.number,
+    scheduling::POLICY_FACT.number,
+    physical_cores::PHYSICAL_CORES_FACT.number,
+];
 
 /// A host's reported load. `None` means unreadable, which is distinct from zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -112,33 +127,52 @@ impl HostFacts {
         }
     }
 
+    /// Chooses the `labels` to omit, longest first, so that the facts that scheduling needs fit in the metadata.
+    ///
+    /// `max_len` is the room for optional facts beside all labels. Also returns the room without the omitted ones.
+    #[must_use]
+    pub fn labels_to_omit(&self, labels: &[Label], mut max_len: usize) -> (Vec<Label>, usize) {
+        let needed_len = self.metadata_len(|number| SCHEDULING_FACTS.contains(&number));
+        let mut kept = labels.to_vec();
+        kept.sort_by_key(encoded_label_len);
+
+        let mut omitted = Vec::new();
+        while max_len < needed_len
+            && let Some(label) = kept.pop()
+        {
+            max_len += encoded_label_len(&label);
+            omitted.push(label);
+        }
+        (omitted, max_len)
+    }
+
     /// Drops optional metadata facts until they fit in `max_len` bytes. Returns how many important facts it dropped.
     ///
     /// The CPU description and the disk percentage are unimportant, and go first. The others follow, highest number
-    /// first.
+    /// first, and those that scheduling needs last.
     pub fn trim_metadata(&mut self, max_len: usize) -> usize {
-        let mut dropped_fact_count = 0;
-        loop {
-            let mut len = 0;
-            let mut last = None;
-            for (number, bytes) in self.metadata_facts.iter() {
-                len += FACT_HEADER_BYTES_MAX + bytes.len();
-                last = Some(number);
+        for unimportant in [PROCESSOR_FACT.number, DISK_USED_FACT.number] {
+            if self.metadata_len(|_| true) > max_len {
+                self.metadata_facts.remove(unimportant);
             }
+        }
 
-            let mut expendable = [PROCESSOR_FACT.number, DISK_USED_FACT.number].into_iter();
-            if len > max_len
-                && let Some(number) = expendable.find(|number| self.metadata_facts.get(*number).is_some())
-            {
-                self.metadata_facts.remove(number);
-                continue;
-            }
-            match last {
-                Some(last) if len > max_len => self.metadata_facts.remove(last),
-                Some(_) | None => return dropped_fact_count,
-            }
+        let mut dropped_fact_count = 0;
+        while self.metadata_len(|_| true) > max_len {
+            let numbers = self.metadata_facts.iter().map(|(number, _)| number);
+            let Some(number) = numbers.max_by_key(|number| (!SCHEDULING_FACTS.contains(number), *number)) else {
+                break;
+            };
+            self.metadata_facts.remove(number);
             dropped_fact_count += 1;
         }
+        dropped_fact_count
+    }
+
+    /// Upper bound on the encoded size of the selected optional metadata facts.
+    fn metadata_len(&self, is_selected: impl Fn(u32) -> bool) -> usize {
+        let selected = self.metadata_facts.iter().filter(|(number, _)| is_selected(*number));
+        selected.map(|(_, bytes)| FACT_HEADER_BYTES_MAX + bytes.len()).sum()
     }
 
     fn write(&self, kind: FactKind, optional_facts: &OptionalFacts) -> Body {
@@ -181,6 +215,13 @@ impl HostFacts {
         }
         (optional_facts, unreadable_fact_count)
     }
+}
+
+fn encoded_label_len(label: &Label) -> usize {
+    let mut list = Writer::default();
+    list.labels(std::slice::from_ref(label));
+    // The list's header takes one byte.
+    list.len() - 1
 }
 
 /// Reads the next optional fact. Returns false if it is a known fact that cannot be decoded, and fails if the rest of

@@ -21,12 +21,12 @@ use super::check::DoctorCheck;
 use super::files::ConfigFiles;
 use super::input::{DoctorInput, RunningDaemon, has_systemd};
 use super::timeout::with_timeout;
-use crate::cli::render::doctor::Finding;
+use crate::cli::render::doctor::{CheckVerdict, Finding};
 use crate::cli::render::units;
 use crate::config::paths::DaemonScope;
 use crate::facts::HostFacts;
 use crate::launch::ssh::effective::EffectiveConfig;
-use crate::model::{ConfiguredProperties, HostView};
+use crate::model::{ConfiguredProperties, HostView, Label};
 use crate::os::net::listeners::{self, Listener};
 use crate::os::net::udp::{self, UdpCounters};
 use crate::os::process::processes::Process;
@@ -188,11 +188,33 @@ pub(crate) fn check_metrics(input: &DoctorInput) -> Finding {
 
     // Whether the cores and the memory are configured. Such values may differ from those in `/proc`.
     let configured_properties = checkup.map(|checkup| checkup.given).unwrap_or_default();
-    evaluate_metrics(
+    let finding = evaluate_metrics(
         &sample,
         running_daemon.and_then(local_host_view).map(|host_view| (host_view, configured_properties)),
         &shell::quote_path(&proc_dir),
-    )
+    );
+    if finding.verdict == CheckVerdict::Ok { check_labels(input).unwrap_or(finding) } else { finding }
+}
+
+/// Warns about configured labels that the daemon does not publish.
+fn check_labels(input: &DoctorInput) -> Option<Finding> {
+    let running_daemon = input.running_daemon.as_ref().ok()?;
+    // The settings that doctor has read must be the daemon's.
+    if running_daemon.checkup.is_none() || input.files.settings != input.configured_files.settings {
+        return None;
+    }
+
+    let published = &local_host_view(running_daemon)?.labels;
+    let configured = &input.settings.as_ref().ok()?.labels;
+    let missing: Vec<_> = configured.iter().filter(|label| !published.contains(label)).map(Label::to_string).collect();
+    if missing.is_empty() {
+        return None;
+    }
+
+    Some(DoctorCheck::Metrics.warn(
+        format!("the daemon does not publish these labels: {}", missing.join(", ")),
+        "if they are new, reload the daemon; otherwise they do not fit, so use fewer or shorter labels and reload it",
+    ))
 }
 
 /// Why a directory named by the daemon is unsafe to read, if another user can write to it.
@@ -486,7 +508,6 @@ fn suggest_sshd_fix() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::render::doctor::CheckVerdict;
     use crate::facts::Load;
 
     #[test]

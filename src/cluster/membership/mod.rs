@@ -28,7 +28,8 @@ use crate::cluster::gossip::{Event, Identity, Node, NodeInput, NodeOutput, Setti
 use crate::cluster::session::{DecryptedDatagram, EncryptedDatagrams, Keyring, RejectReason, Session};
 use crate::facts::{self, GpuPublisher, GpuReservation, Gpus, HostFacts, QueueState};
 use crate::model::{
-    BackfillMessage, Body, ClaimAnswer, Destination, Family, HostView, Member, Message, NetworkList, NodeId, Timestamp,
+    BackfillMessage, Body, ClaimAnswer, Destination, Family, HostView, Label, Member, Message, NetworkList, NodeId,
+    Timestamp,
 };
 
 use crate::model::job_list::JobListMessage;
@@ -144,6 +145,8 @@ pub struct Membership {
     gpus: GpuPublisher,
     /// The GPUs that other networks on this machine have reserved.
     other_network_reservations: Vec<GpuReservation>,
+    /// The configured labels for which the metadata has no room.
+    omitted_labels: Vec<Label>,
 }
 
 impl Membership {
@@ -180,6 +183,7 @@ impl Membership {
             reservations: ReservationEndpoint::new(now),
             gpus: GpuPublisher::default(),
             other_network_reservations: Vec::new(),
+            omitted_labels: Vec::new(),
         }
     }
 
@@ -296,7 +300,8 @@ impl Membership {
     /// Responds to [`IoAction::SampleMetrics`] with this host's metrics. Adds the configured labels, the software
     /// version, the queue state and the GPU reservations before gossip publishes them.
     pub fn publish_metrics(&mut self, now: Timestamp, sample: &HostFacts) {
-        let (HostFacts { labels, software, .. }, _) = HostFacts::decode(None, self.node.configured_metadata());
+        let (HostFacts { mut labels, software, .. }, _) = HostFacts::decode(None, self.node.configured_metadata());
+        labels.retain(|label| !self.omitted_labels.contains(label));
         let mut facts = HostFacts { labels, software, ..sample.clone() };
         if self.node.advertises_isolation() {
             facts::mark_isolated(&mut facts);
@@ -316,6 +321,11 @@ impl Membership {
         // Compare with the published values, not the last sample, so that gradual changes are noticed.
         let published_facts = self.published_facts().unwrap_or_default();
         self.handle_input(now, NodeInput::SampleTaken(facts.to_sample(&published_facts)));
+    }
+
+    /// Leaves these labels out of later samples. Returns whether that is a change.
+    pub fn omit_labels(&mut self, labels: &[Label]) -> bool {
+        std::mem::replace(&mut self.omitted_labels, labels.to_vec()) != labels
     }
 
     /// The facts that this host last published.

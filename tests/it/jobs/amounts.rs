@@ -6,6 +6,7 @@ use std::process::Stdio;
 use serde_json::json;
 
 use super::fixture::{Caller, Cluster, wait_until_ended};
+use crate::command::Outcome;
 use crate::support::daemon::Host;
 use crate::support::wait::{ensure, eventually};
 
@@ -113,4 +114,25 @@ fn max_job_time_applies_to_jobs_from_older_clients() {
     eventually(|| ensure(supervisor.text("stdout").contains("Signalled"), supervisor.text("stdout")));
     let outcome = supervisor.finish();
     assert!((outcome.stdout + &outcome.stderr).contains("max_job_time"));
+}
+
+#[test]
+fn long_labels_displace_no_gpus_or_limits() {
+    let long_labels: Vec<_> = (0..6).map(|index| format!("'{index:k>30}={}'", "v".repeat(31))).collect();
+    let mut host = Host::new().with_gpus(2);
+    let settings = format!("[host]\nmax_gpus_per_user = 1\nlabels = ['rack=3', {}]\n", long_labels.join(", "));
+    host.write(".config/peermon/peermon.toml", settings);
+    host.install_sshd("");
+    host.install_ssh([("node1", &host)]);
+    host.start("node1");
+
+    host.wait_for("query --gpu 2 --where rack==3", "node1");
+    let run = |arguments| Outcome::from(host.job_command(arguments).output().unwrap());
+    let refused = run("run --no-wait --gpu 2 true");
+    assert!(refused.stderr.contains("exceeds max_gpus_per_user"), "{refused:?}");
+    let limited = run("run --no-probe --export minimal --cpus 1 --time 1s sleep 60");
+    assert_eq!(limited.code, Some(124), "{limited:?}");
+
+    let report = run("doctor").stdout;
+    assert!(report.contains("does not publish these labels: kkk"), "{report}");
 }
