@@ -9,14 +9,7 @@ use crate::wire::client::{Reply, Request};
 
 impl Client {
     /// Takes over or renews a reservation on the daemon's host, or restores it after the daemon has restarted.
-    pub(crate) fn hold(&mut self, hold: HoldReservationRequest) -> Result<HoldReservationAnswer, ClientError> {
-        match self.exchange(&Request::Hold(hold))? {
-            Reply::Held(answer) => Ok(answer),
-            other => Err(self.unexpected_reply(other)),
-        }
-    }
-
-    /// Like [`Client::hold`], for a job that may have no GPUs. Also returns the host's `max_job_time` in seconds.
+    /// Also returns the host's `max_job_time` in seconds.
     pub(crate) fn hold_job(
         &mut self,
         hold: HoldReservationRequest,

@@ -1,4 +1,4 @@
-//! Sends *hold requests*, which keep a job's resources reserved, to the daemon on the job's host, whatever its version.
+//! Sends *hold requests*, which keep a job's resources reserved, to the daemon on the job's host.
 
 use std::ffi::OsString;
 use std::io;
@@ -24,8 +24,7 @@ pub(super) enum DaemonAddress {
 
 /// A daemon's reply to a hold request.
 pub(super) struct HoldReply {
-    /// `None` if the daemon is too old to hold any part of the job.
-    pub answer: Option<HoldReservationAnswer>,
+    pub answer: HoldReservationAnswer,
     max_job_time_seconds: Option<u32>,
 }
 
@@ -58,28 +57,9 @@ impl DaemonAddress {
         Client::connect(&DaemonSelector::At(location), &Environment::default())
     }
 
-    /// Asks the daemon to hold the job's reservation. A daemon that is too old to know jobs is asked for the GPUs
-    /// alone.
+    /// Asks the daemon to hold the job's reservation.
     pub fn hold(&self, request: HoldReservationRequest, job: HeldJob) -> Result<HoldReply, ClientError> {
-        match self.connect()?.hold_job(request, job) {
-            Ok((answer, max_job_time_seconds)) => Ok(HoldReply { answer: Some(answer), max_job_time_seconds }),
-            Err(error) if error.is_unsupported_request() => {
-                let answer = self.hold_gpus_only(request)?;
-                Ok(HoldReply { answer, max_job_time_seconds: None })
-            }
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Sends the older request, which holds only GPUs. Returns `None` if the job needs no GPU, or the daemon does not
-    /// know this request either. It uses a new connection, because a daemon hangs up after an unknown request.
-    fn hold_gpus_only(&self, request: HoldReservationRequest) -> Result<Option<HoldReservationAnswer>, ClientError> {
-        if request.count == 0 {
-            return Ok(None);
-        }
-        match self.connect()?.hold(request) {
-            Err(error) if error.is_unsupported_request() => Ok(None),
-            result => result.map(Some),
-        }
+        let (answer, max_job_time_seconds) = self.connect()?.hold_job(request, job)?;
+        Ok(HoldReply { answer, max_job_time_seconds })
     }
 }

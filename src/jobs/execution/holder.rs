@@ -329,7 +329,7 @@ impl ReservationHolder {
             }
         }
 
-        match reply.answer? {
+        match reply.answer {
             HoldReservationAnswer::Held { idle_seconds, .. } => Some(Duration::from_secs(idle_seconds.into())),
             HoldReservationAnswer::NotReady
             | HoldReservationAnswer::Unavailable

@@ -90,9 +90,6 @@ pub(super) fn take_over_reservation(
     if let Some(notice) = reply.apply_max_job_time(&mut ticket) {
         warn(&notice);
     }
-    if reply.answer.is_none() {
-        warn("the host runs an older daemon; the resources are reserved only briefly");
-    }
     // If the grant has expired, the daemon may hold other GPUs in its place. The holder must renew those.
     if let Some((held_gpu_mask, devices)) = &gpus {
         if *held_gpu_mask != ticket.devices {
@@ -204,13 +201,11 @@ fn try_hold_reservation(ticket: &ReservationTicket) -> Result<InitialHoldResult,
 
     let reply = daemon.hold(ticket.hold_request(), ticket.held_job(process::id()))?;
     let gpu_mask = match reply.answer {
-        Some(HoldReservationAnswer::Held { devices, .. }) => devices,
-        Some(HoldReservationAnswer::NotReady) => return Err(TakeoverError::NoSample),
-        Some(HoldReservationAnswer::Unavailable) => return Err(TakeoverError::Expired),
+        HoldReservationAnswer::Held { devices, .. } => devices,
+        HoldReservationAnswer::NotReady => return Err(TakeoverError::NoSample),
+        HoldReservationAnswer::Unavailable => return Err(TakeoverError::Expired),
         // Another daemon made the grant. Treat that one as not answering, which is a temporary error.
-        Some(HoldReservationAnswer::WrongDaemon) => return Err(FindDaemonError::NoResponse.into()),
-        // The daemon is too old to hold the reservation, so use the GPUs of the original grant.
-        None => ticket.devices,
+        HoldReservationAnswer::WrongDaemon => return Err(FindDaemonError::NoResponse.into()),
     };
 
     let gpus = if ticket.has_gpus() {
