@@ -27,13 +27,7 @@ pub(crate) struct ReservationTicket {
     pub devices: u32,
     /// Whether the job's environment should name NVIDIA GPUs by UUID, even where their numbers would do.
     pub by_uuid: bool,
-    /// Older callers do not send it, and older targets ignore it.
-    #[serde(default = "job_of_older_caller")]
     job: HeldJob,
-}
-
-fn job_of_older_caller() -> HeldJob {
-    default_held_job(JobId::from_random(entropy::random_u64()))
 }
 
 /// The job that `request` describes, without its amounts.
@@ -53,11 +47,6 @@ impl ReservationTicket {
             .filter(|grant| grant.gpu_mask & !Claim::JOB_SLOT != 0)
             .map_or((0, 0, 0), |grant| (grant.claim.fitting, grant.claim.count, grant.gpu_mask));
         Self { daemon, request, acceptable_gpus, count, devices, by_uuid, job }
-    }
-
-    /// Stands in for the ticket that older callers omit if a job has no GPUs.
-    pub(super) fn default_for_older_caller(daemon: DaemonLocator) -> Self {
-        Self::new(daemon, job_of_older_caller(), None, false)
     }
 
     /// The same job under a new request number, without its GPUs.

@@ -37,9 +37,7 @@ fn dispatch(args: &HoldArgs, console: &Console) -> Result<Exit, Box<dyn Error>> 
     }
 
     match &args.step {
-        HoldStep::Protocol => console
-            .print(&format!("{}\n{}\n", bootstrap::RESERVATION_PROTOCOL_VERSION, bootstrap::DETACH_PROTOCOL_VERSION))
-            .map_err(|failure| failure.message)?,
+        HoldStep::Protocol => console.print(bootstrap::PROTOCOL_PROBE_REPLY).map_err(|failure| failure.message)?,
         HoldStep::Shell { ticket, command, unheld } => {
             let warn = |warning: &str| console.warn(warning);
             return Err(takeover::exec_shell(&serde_json::from_str(ticket)?, command, unheld, warn).into());

@@ -13,11 +13,11 @@ use crate::launch::ssh::handover::peermon_executable;
 use crate::launch::ssh::remote_shell;
 use crate::os::process::privileges;
 
-/// What `peermon hold protocol` prints in every build that can hold a reservation.
-pub(crate) const RESERVATION_PROTOCOL_VERSION: &str = "peermon-hold-1.";
+/// What `peermon hold protocol` prints. Callers may look for either line.
+pub(crate) const PROTOCOL_PROBE_REPLY: &str = "peermon-hold-1.\npeermon-hold-2.\n";
 
-/// Printed in addition by builds that can keep a detached job. An older build would start it as an ordinary job.
-pub(crate) const DETACH_PROTOCOL_VERSION: &str = "peermon-hold-2.";
+/// The line that this caller requires. A supervisor that lacks it might start a job without waiting for `Start`.
+const REQUIRED_PROTOCOL: &str = "peermon-hold-2.";
 
 /// The line printed in place of the supervisor's greeting if no suitable program was found.
 pub(super) const PEERMON_NOT_FOUND_MARKER: &str = "peermon-not-found";
@@ -39,7 +39,7 @@ pub(crate) fn reserved_gpu_shell_command(
     let user_command = command.iter().map(|arg| arg.as_bytes()).collect::<Vec<_>>().join(&b' ');
     let warning = "smarterSSH: warning: found no current peermon on $(uname -n); the GPUs are reserved only briefly";
     build_remote_launch_script(
-        required_protocol_version(ticket.daemon.shared_network_owner()),
+        REQUIRED_PROTOCOL,
         ticket.daemon.shared_network_owner(),
         "",
         r#"shell -- "$(printf %b "$1")" "$(printf %b "$2")" "$(printf %b "$3")""#,
@@ -51,13 +51,16 @@ pub(crate) fn reserved_gpu_shell_command(
 /// Starts a supervisor, which reads the job from its standard input.
 pub(crate) fn supervisor_command(spec: &JobSpec) -> String {
     let command_prefix = if spec.nice == 0 { String::new() } else { format!("nice -n {} ", spec.nice) };
-    let version = match spec.detachment {
-        Some(_) => DETACH_PROTOCOL_VERSION,
-        None => required_protocol_version(spec.shared_network_owner()),
-    };
     let action = supervisor_step(spec);
     let fallback_script = format!("echo {PEERMON_NOT_FOUND_MARKER}");
-    build_remote_launch_script(version, spec.shared_network_owner(), &command_prefix, action, &fallback_script, &[])
+    build_remote_launch_script(
+        REQUIRED_PROTOCOL,
+        spec.shared_network_owner(),
+        &command_prefix,
+        action,
+        &fallback_script,
+        &[],
+    )
 }
 
 /// The step of `peermon hold` that runs the job.
@@ -67,12 +70,7 @@ pub(super) fn supervisor_step(spec: &JobSpec) -> &'static str {
 
 /// Starts `peermon hold job`. It prints nothing if no suitable program is found.
 pub(crate) fn job_control_command(shared_network_owner: Option<&str>) -> String {
-    build_remote_launch_script(DETACH_PROTOCOL_VERSION, shared_network_owner, "", "job", "exit 0", &[])
-}
-
-/// A shared network needs the detach protocol, because older builds cannot reach its daemon.
-fn required_protocol_version(shared_network_owner: Option<&str>) -> &'static str {
-    if shared_network_owner.is_some() { DETACH_PROTOCOL_VERSION } else { RESERVATION_PROTOCOL_VERSION }
+    build_remote_launch_script(REQUIRED_PROTOCOL, shared_network_owner, "", "job", "exit 0", &[])
 }
 
 /// The `stat` format and the expected output that identify user `uid` on another host, where that id may be someone else's.

@@ -107,8 +107,8 @@ pub(crate) fn run(
             || matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_) | JobEnd::TimeLimit))
     });
     // The job's supervisor normally takes over the reservation (*grant*) and releases it. Release it here if that may
-    // not have happened: with several hosts, after a signal, or if the command never ran. An older supervisor also
-    // ignores a grant without GPUs, but never runs a detached job.
+    // not have happened: with several hosts, after a signal, or if the command never ran. A grant without GPUs may be
+    // the job slot, which no supervisor holds.
     let may_have_unheld_grant = plan.request.resources.gpus == 0 && plan.spec.detachment.is_none();
     if plan.request.hosts > 1 || !has_command_run || may_have_unheld_grant || is_signalled {
         search.requester.release(search.launcher.query(), |_| true);

@@ -213,34 +213,17 @@ impl PlacedJob {
 
     /// Starts the login.
     pub fn start(&self, streams: Streams) -> io::Result<RemoteJob> {
-        let host = self.host.name.clone();
         let console = self.console.clone();
         let start_message = self.start_message.clone();
 
         let has_terminal = self.spec.terminal.is_some();
-        let ticket = self.spec.ticket.as_ref().or(self.spec.ticket_without_gpus.as_ref());
-        let protocol_v2_features = [
-            (has_terminal, "allocate a terminal"),
-            (self.spec.process.is_some(), "apply your umask and limits"),
-            (self.spec.hide_reserved_gpus.is_some(), "hide reserved GPUs"),
-            (ticket.is_some_and(ReservationTicket::has_cpus_or_memory), "hold --cpus and --memory"),
-            (ticket.is_some_and(|ticket| ticket.time_limit_seconds().is_some()), "enforce --time"),
-        ];
 
-        let on_start = move |version, job: JobHandle| {
-            let unsupported_features: Vec<_> =
-                protocol_v2_features.iter().filter(|(is_used, _)| *is_used).map(|(_, text)| *text).collect();
-            if version < 2 && !unsupported_features.is_empty() {
-                console.warn(format_args!(
-                    "{host} has an older peermon, which cannot {}",
-                    unsupported_features.join(" or ")
-                ));
-            }
+        let on_start = move |job: JobHandle| {
             if let Some(text) = &start_message {
                 console.info(text);
             }
 
-            if version >= 2 && has_terminal {
+            if has_terminal {
                 // The window may have changed while the job waited.
                 job.resize(terminal::size());
                 if let Err(error) = terminal::watch_window_size(move |size| job.resize(size)) {

@@ -10,7 +10,7 @@ use crossbeam::channel::Sender;
 use super::bootstrap::PEERMON_NOT_FOUND_MARKER;
 use super::remote::{Event, JobNotice, JobOutcome};
 use super::streams::{SharedWriter, lock_and_write};
-use crate::jobs::frames::{self, SUPERVISOR_BANNER, SupervisorMessage};
+use crate::jobs::frames::{self, PROTOCOL_VERSION, SUPERVISOR_BANNER, SupervisorMessage};
 use crate::jobs::report::JobReport;
 use crate::model::Timestamp;
 use crate::os::clock;
@@ -49,8 +49,7 @@ pub(super) struct SupervisorMessageReader {
 }
 
 impl SupervisorMessageReader {
-    /// `on_start` gets the supervisor's version.
-    pub fn run(&self, mut ssh: BufReader<PipeReader>, on_start: impl FnOnce(u8)) {
+    pub fn run(&self, mut ssh: BufReader<PipeReader>, on_start: impl FnOnce()) {
         let last_event = match self.wait_for_supervisor_banner(&mut ssh) {
             Ok(()) => Event::Finished(self.read_supervisor_messages(ssh, on_start)),
             Err(event) => event,
@@ -58,11 +57,10 @@ impl SupervisorMessageReader {
         let _ = self.events.send(last_event);
     }
 
-    fn read_supervisor_messages(&self, mut ssh: BufReader<PipeReader>, on_start: impl FnOnce(u8)) -> JobOutcome {
+    fn read_supervisor_messages(&self, mut ssh: BufReader<PipeReader>, on_start: impl FnOnce()) -> JobOutcome {
         self.activity.store(ReaderActivity::with_last_contact_now());
         let _ = self.events.send(Event::BannerReceived);
 
-        let mut version = 1;
         let mut on_start = Some(on_start);
         let notify = |notice| {
             let _ = self.events.send(Event::JobNotice(notice));
@@ -79,13 +77,11 @@ impl SupervisorMessageReader {
                 SupervisorMessage::Ready(port) => notify(JobNotice::Ready(port)),
                 SupervisorMessage::Owner(process) => notify(JobNotice::Owner(process)),
                 SupervisorMessage::Detached => return JobOutcome::Detached,
-                SupervisorMessage::Version(announced) => {
-                    version = announced;
-                    let _ = self.events.send(Event::AwaitingStartCommand);
-                }
+                SupervisorMessage::Version(..PROTOCOL_VERSION) => return JobOutcome::NoSupervisor,
+                SupervisorMessage::Version(_) => {}
                 SupervisorMessage::Started => {
                     if let Some(on_start) = on_start.take() {
-                        on_start(version);
+                        on_start();
                     }
                     notify(JobNotice::Started);
                 }

@@ -3,9 +3,8 @@
 //! A [`RemoteJob`] installs no signal handlers and uses only the streams given to it, so one process can control several.
 //!
 //! The *supervisor* runs the command on the job's host. After the login it greets with a banner, receives the
-//! `JobSpec`, reports that it is ready, and starts the command on `ControlMessage::Start`. In protocol version 1, only
-//! the ranks of a job on several hosts wait for that message. Both sides send heartbeats, and give the job up after
-//! `lost_after` of silence.
+//! `JobSpec`, reports that it is ready, and starts the command on `ControlMessage::Start`. Both sides send heartbeats,
+//! and give the job up after `lost_after` of silence.
 //!
 //! The outcome tells whether the command may have started. A job is tried again only if it certainly has not.
 
@@ -115,8 +114,6 @@ pub(crate) enum JobOutcome {
 
 pub(super) enum Event {
     BannerReceived,
-    /// The supervisor will not start the command without [`ControlMessage::Start`].
-    AwaitingStartCommand,
     /// ssh ended before the supervisor greeted.
     LoginFailed,
     JobNotice(JobNotice),
@@ -193,18 +190,18 @@ pub(crate) struct RemoteJob {
     ssh_messages: SshMessages,
     shares_connection: bool,
     was_ssh_prompt_allowed: bool,
-    /// Whether the supervisor is known to wait for `Start`, which has not been sent. The command cannot have run yet.
+    /// Whether `Start` has not been sent, so that the command cannot have run yet.
     is_awaiting_start_command: bool,
 }
 
 impl RemoteJob {
-    /// Logs in. `on_start` runs before the job's first output, with the supervisor's version and the job's handle.
+    /// Logs in. `on_start` runs before the job's first output, with the job's handle.
     pub(super) fn start(
         transport: &Transport,
         spec: JobSpec,
         refusal: Option<Distrust>,
         streams: Streams,
-        on_start: impl FnOnce(u8, JobHandle) + Send + 'static,
+        on_start: impl FnOnce(JobHandle) + Send + 'static,
     ) -> io::Result<Self> {
         let (session, SessionStreams { stdin, stdout, stderr }) = transport.spawn_supervisor(&spec)?;
         let (sender, events) = channel::unbounded();
@@ -225,7 +222,7 @@ impl RemoteJob {
             stderr_writer: errors,
         };
         let handle = JobHandle(sender.clone());
-        thread::spawn(move || reader.run(BufReader::new(stdout), |version| on_start(version, handle)));
+        thread::spawn(move || reader.run(BufReader::new(stdout), || on_start(handle)));
 
         let input_control_sender = control_sender.clone();
         let input_event_sender = sender.clone();
@@ -237,7 +234,7 @@ impl RemoteJob {
 
         Ok(Self {
             session,
-            is_awaiting_start_command: needs_explicit_start(&spec),
+            is_awaiting_start_command: true,
             spec,
             refusal,
             sender,
@@ -331,7 +328,6 @@ impl RemoteJob {
                     is_contact_lost = false;
                     self.open_control_channel();
                 }
-                Ok(Event::AwaitingStartCommand) => self.is_awaiting_start_command = true,
                 // An ordinary job starts as soon as it is ready. The port, here 0, matters only to ranks.
                 Ok(Event::JobNotice(JobNotice::Ready(_))) if !needs_explicit_start(&self.spec) => {
                     self.send(ControlMessage::Start(0));
@@ -339,7 +335,7 @@ impl RemoteJob {
                 Ok(Event::JobNotice(notice)) => notify(notice),
                 Ok(Event::Send(message)) => self.send(message),
                 Ok(Event::AbandonIfUnresponsive(outcome)) if is_heartbeat_overdue => break outcome,
-                Ok(Event::AbandonLogin) if is_heartbeat_overdue && self.is_command_certainly_unstarted() => {
+                Ok(Event::AbandonLogin) if is_heartbeat_overdue && self.is_awaiting_start_command => {
                     break JobOutcome::Interrupted;
                 }
                 Err(_) if is_heartbeat_overdue => notify(JobNotice::HeartbeatOverdue),
@@ -385,7 +381,7 @@ impl RemoteJob {
         Some(match (failure, outcome) {
             (Some(error), _) => JobOutcome::StreamFailed(error),
             (None, JobOutcome::Disconnected | JobOutcome::TimedOut | JobOutcome::HostDown | JobOutcome::Rebooted)
-                if self.is_command_certainly_unstarted() =>
+                if self.is_awaiting_start_command =>
             {
                 JobOutcome::Interrupted
             }
@@ -416,10 +412,6 @@ impl RemoteJob {
         } else {
             Some(JobOutcome::TimedOut)
         }
-    }
-
-    fn is_command_certainly_unstarted(&self) -> bool {
-        self.is_awaiting_start_command || self.pending_control_channel.is_some()
     }
 
     fn send(&mut self, message: ControlMessage) {

@@ -1,8 +1,7 @@
 //! Prepares and starts a job's command for the *supervisor*, the process that runs the job on its host.
 //!
 //! It checks the paths, takes over the reservation that the job's *ticket* describes, and connects the streams. It
-//! starts the command when the *caller*, the submitting process, permits it. `spec.version` is the caller's protocol
-//! version.
+//! starts the command when the *caller*, the submitting process, permits it.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
@@ -24,12 +23,11 @@ use super::ending::TIME_LIMIT_SIGNAL;
 use super::holder::{JobKind, JobTerminationConfig};
 use super::host_watch::WorkerStopMonitor;
 use super::priority::JobPriority;
-use super::takeover::{self, TakeoverError, take_over_reservation};
+use super::takeover::{TakeoverError, take_over_reservation};
 use super::{containers, terminal};
 use crate::jobs::find_daemon::{DaemonLocator, FindDaemonError};
 use crate::jobs::frames::{JobEnd, JobRole, JobSpec, ProcessSettings, SupervisorMessage};
 use crate::jobs::sweep::{RecentJob, RecentJobs};
-use crate::jobs::ticket::ReservationTicket;
 use crate::jobs::{kerberos, paths, program_files, rendezvous};
 use crate::launch::gpu_env::{self, GPU_SELECTOR_VARS};
 use crate::launch::mpi::MpiSettings;
@@ -67,9 +65,7 @@ pub(super) fn start(
     sender: &Sender<Event>,
     events: &Receiver<Event>,
 ) -> Result<StartedJob, JobEnd> {
-    if spec.version >= 2 {
-        paths::check(spec, None)?;
-    }
+    paths::check(spec, None)?;
     let recent_job = admit(spec)?;
 
     // Copy the Kerberos ticket, so that the job can outlast the cache that sshd deletes at logout. Only a detached job
@@ -191,7 +187,7 @@ fn acquire_job_reservation(spec: &JobSpec, command: &mut Command, events: &Recei
         warn(&format!("cannot hide the GPUs that other jobs have reserved: {error}"));
     }
 
-    let Some(ticket) = find_ticket(spec) else { return Ok(()) };
+    let Some(ticket) = spec.ticket.clone().or_else(|| spec.ticket_without_gpus.clone()) else { return Ok(()) };
     let kind = if spec.is_shell() { JobKind::Login } else { JobKind::Command };
     let control =
         JobTerminationConfig { kind, is_supervised: true, has_terminal: spec.terminal.is_some(), grace: spec.grace };
@@ -203,10 +199,10 @@ fn acquire_job_reservation(spec: &JobSpec, command: &mut Command, events: &Recei
 
     let time_limit_seconds = result.map_err(|error| match interruption {
         Some(end) => end,
-        None if spec.version >= 2 && matches!(error, TakeoverError::Expired | TakeoverError::TakenByOtherNetwork) => {
+        None if matches!(error, TakeoverError::Expired | TakeoverError::TakenByOtherNetwork) => {
             JobEnd::ResourcesTaken(error.to_string())
         }
-        None if spec.version >= 2 && error.is_temporary() => JobEnd::NotReserved(error.to_string()),
+        None if error.is_temporary() => JobEnd::NotReserved(error.to_string()),
         None => JobEnd::SetupFailed(error.to_string()),
     })?;
 
@@ -214,18 +210,6 @@ fn acquire_job_reservation(spec: &JobSpec, command: &mut Command, events: &Recei
         alarm::set(seconds.saturating_add(TIME_LIMIT_FALLBACK_SECONDS));
     }
     Ok(())
-}
-
-/// The job's ticket: `spec.ticket` if it has GPUs, and otherwise `spec.ticket_without_gpus`. If an older caller has
-/// sent neither, one is made, so that the job is listed and gets the host's time limit.
-fn find_ticket(spec: &JobSpec) -> Option<ReservationTicket> {
-    spec.ticket.clone().or_else(|| spec.ticket_without_gpus.clone()).or_else(|| {
-        let daemon = match &spec.role {
-            JobRole::Worker { daemon, .. } => daemon.clone(),
-            JobRole::Single | JobRole::Rank { .. } => takeover::default_daemon()?,
-        };
-        Some(ReservationTicket::default_for_older_caller(daemon))
-    })
 }
 
 fn hide_reserved_gpus(daemon: &DaemonLocator, command: &mut Command) -> Result<(), Box<dyn std::error::Error>> {
@@ -283,14 +267,13 @@ fn wait_for_start_permission(
             fail_if_interrupted(&event)?;
         }
     };
-    let ask_permission_if_supported = || if spec.version >= 2 { request_permission(None).map(drop) } else { Ok(()) };
 
     match &spec.role {
         JobRole::Single => {
             if let Err(error) = rendezvous::set_default_master_port(command) {
                 warn(&format!("MASTER_PORT is not set, because no port is free: {error}"));
             }
-            ask_permission_if_supported()?;
+            request_permission(None)?;
         }
         JobRole::Rank { address, is_first } => {
             rendezvous::set_network_interface_env(command, *address, warn);
@@ -304,13 +287,13 @@ fn wait_for_start_permission(
         }
         JobRole::Worker { daemon, .. } => {
             let stop_monitor = WorkerStopMonitor::new(daemon.clone()).map_err(|error| match error {
-                FindDaemonError::NoResponse if spec.version >= 2 => JobEnd::NotReserved(error.to_string()),
+                FindDaemonError::NoResponse => JobEnd::NotReserved(error.to_string()),
                 _ => JobEnd::SetupFailed(error.to_string()),
             })?;
             if let Some(reason) = stop_monitor.worker_stop_reason() {
                 return Err(JobEnd::Declined(reason));
             }
-            ask_permission_if_supported()?;
+            request_permission(None)?;
             spawn_event_thread(sender, move |_| Event::Withdraw(stop_monitor.wait_for_stop_reason()));
         }
     }

@@ -6,7 +6,6 @@
 //! GPUs.
 //!
 //! A job is a single command, one *rank* of a command on several hosts, or a *worker* of `peermon workers`.
-//! `spec.version` is the caller's protocol version, and an older caller gets only the messages that it knows.
 //!
 //! Every write that can block has its own thread, so the main loop keeps its deadlines when the network is down.
 
@@ -79,9 +78,11 @@ static RECEIVED_SIGNAL: OnceLock<Signal> = OnceLock::new();
 pub(crate) fn supervise() -> io::Result<()> {
     writeln!(io::stdout(), "{SUPERVISOR_BANNER}")?;
     let spec: JobSpec = frames::read(io::stdin().lock())?;
-    if spec.version >= 2 {
-        send_to_caller(&SupervisorMessage::Version(PROTOCOL_VERSION))?;
+    let report_end = |end| send_to_caller(&SupervisorMessage::Ended(end));
+    if spec.version < PROTOCOL_VERSION {
+        return report_end(JobEnd::SetupFailed("upgrade peermon on the host that submits the job".to_owned()));
     }
+    send_to_caller(&SupervisorMessage::Version(PROTOCOL_VERSION))?;
 
     background::preallocate_fd_table();
     threads::spawn(channel::send_heartbeats);
@@ -91,7 +92,6 @@ pub(crate) fn supervise() -> io::Result<()> {
     spawn_event_thread(&sender, move |events| channel::read_control_messages(&chunk_sender, events));
     spawn_event_thread(&sender, move |events| wait_for_ending_signal(signals, events));
 
-    let report_end = |end| send_to_caller(&SupervisorMessage::Ended(end));
     let mut detached_job = match &spec.detachment {
         None => None,
         Some(Detachment::Check { log }) => {
@@ -319,7 +319,7 @@ impl Supervisor {
             self.write_in_order(move || store.remove_note(id));
         }
 
-        if self.has_reached_time_limit && self.spec.version >= 2 {
+        if self.has_reached_time_limit {
             self.end = Some(JobEnd::TimeLimit);
         }
     }
@@ -474,7 +474,6 @@ impl Supervisor {
         let is_rank = matches!(self.spec.role, JobRole::Rank { .. });
         if let Some(usage) = self.job_report()
             && is_rank
-            && self.spec.version >= 3
         {
             self.report(SupervisorMessage::Usage(usage));
         }
@@ -593,7 +592,7 @@ impl Supervisor {
         }
 
         self.has_reached_time_limit = true;
-        if matches!(self.spec.role, JobRole::Worker { .. }) && self.spec.version >= 2 {
+        if matches!(self.spec.role, JobRole::Worker { .. }) {
             self.stop_worker_gracefully(WorkerStopReason::TimeLimit);
         } else {
             self.stop_processes(ProcessScope::All, Signal::SIGTERM);

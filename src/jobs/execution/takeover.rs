@@ -14,8 +14,8 @@ use super::gpu_locks::LockOutcome;
 use super::hold::{DaemonAddress, HoldReply};
 use super::holder::{self, JobKind, JobTerminationConfig};
 use super::{containers, shell_warnings};
-use crate::client::{Client, ClientError, DaemonSelector};
-use crate::jobs::find_daemon::{DaemonLocator, FindDaemonError};
+use crate::client::ClientError;
+use crate::jobs::find_daemon::FindDaemonError;
 use crate::jobs::ticket::ReservationTicket;
 use crate::launch::gpu_env::SelectedGpus;
 use crate::model::gpu_id::GpuId;
@@ -132,12 +132,6 @@ fn hold_without_resources(
         warn(&format!("'peermon jobs' may not list this job: {error}"));
     }
     time_limit_seconds
-}
-
-/// The daemon that a command on this host would use, for an older caller that does not name one.
-pub(super) fn default_daemon() -> Option<DaemonLocator> {
-    let host = run_with_timeout(|| Some(Client::find().ok()?.hosts().ok()?.own))?;
-    Some(DaemonLocator::new(host, &DaemonSelector::default()))
 }
 
 fn run_with_timeout<T: Send + 'static>(task: impl FnOnce() -> Option<T> + Send + 'static) -> Option<T> {

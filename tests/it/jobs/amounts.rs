@@ -95,10 +95,8 @@ fn time_limit_kills_background_processes_after_command_exits() {
 }
 
 #[test]
-fn max_job_time_applies_to_jobs_from_older_clients() {
-    let mut host = Host::new();
-    host.write(".config/peermon/peermon.toml", "[host]\nmax_job_time = '1s'\n");
-    host.start("node1");
+fn caller_without_a_version_is_told_to_upgrade() {
+    let host = Host::new();
     let text = |text: &str| json!({"Unix": text.as_bytes()});
     let seconds = |seconds: u64| json!({"secs": seconds, "nanos": 0});
     let first_version_spec = json!({
@@ -110,10 +108,8 @@ fn max_job_time_applies_to_jobs_from_older_clients() {
     let frame = [&u32::try_from(body.len()).unwrap().to_be_bytes()[..], &body].concat();
     let mut supervisor = Caller::spawn(host.command("hold supervise").stdin(Stdio::piped()));
     supervisor.process.0.stdin.as_mut().unwrap().write_all(&frame).unwrap();
-    // An older caller cannot decode the end `TimeLimit`.
-    eventually(|| ensure(supervisor.text("stdout").contains("Signalled"), supervisor.text("stdout")));
-    let outcome = supervisor.finish();
-    assert!((outcome.stdout + &outcome.stderr).contains("max_job_time"));
+    eventually(|| ensure(supervisor.text("stdout").contains("upgrade peermon"), supervisor.text("stdout")));
+    assert!(!supervisor.finish().stdout.contains("Started"));
 }
 
 #[test]
