@@ -10,9 +10,9 @@ OLDEST_RUST=1.88
 usage() {
     cat <<'END'
 Usage: sudo ./install.sh [OPTIONS]               Install or upgrade system-wide and start the daemon
-       sudo ./install.sh --uninstall [--purge]   Uninstall; --purge also removes settings, key and accounts
+       sudo ./install.sh --uninstall [--purge]   Uninstall; --purge also removes settings, key, history and accounts
        ./install.sh --user [--join HOST[:PORT]]  Install a private daemon under ~/.local, without root
-       ./install.sh --uninstall --user           Uninstall it, keeping the key and settings
+       ./install.sh --uninstall --user           Uninstall it; --purge also removes settings, key and history
 
 Network:
   --join HOST[:PORT]   Join HOST's network; prompts for a code from peermon invite if it needs HOST's key
@@ -84,7 +84,7 @@ read_options() {
             value=$1
         fi
         shift
-        case $option in --user | --uninstall | --join | --open) ;; *) machine_option=$option ;; esac
+        case $option in --user | --uninstall | --purge | --join | --open) ;; *) machine_option=$option ;; esac
         case $option in
         --user) user=yes ;;
         --uninstall) uninstall=yes ;;

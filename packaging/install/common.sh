@@ -153,7 +153,7 @@ suggest_commands() {
     [ "$(command -v peermon)" = "$peermon" ] || invocation=$(quoted "$peermon")
     [ "$sysconfdir" = /etc ] || invocation="env PEERMON_CONFIG_DIR=$settings $invocation"
 
-    if [ "$(setting host.collector false)" = true ]; then
+    if [ "${collector:-$(setting host.collector false)}" = true ]; then
         # A job would wait until another host joins.
         printf '\nNow list the hosts, check the daemon, or open the live view:\n'
         printf '    %s\n' "$invocation query --all" "$invocation status" "$invocation top"

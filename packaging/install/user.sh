@@ -7,6 +7,7 @@ set_user_folders() {
     # The XDG specification says to ignore relative paths.
     case ${XDG_DATA_HOME:-} in /*) data=$XDG_DATA_HOME ;; *) data=$HOME/.local/share ;; esac
     case ${XDG_CONFIG_HOME:-} in /*) config=$XDG_CONFIG_HOME ;; *) config=$HOME/.config ;; esac
+    case ${XDG_STATE_HOME:-} in /*) state=$XDG_STATE_HOME ;; *) state=$HOME/.local/state ;; esac
     settings=$config/peermon
     unit=$data/systemd/user/peermon.service
     manifest=$data/peermon/installed
@@ -35,20 +36,22 @@ in_unit() {
     printf '%s\n' "$1" | sed 's/[\\"]/\\&/g; s/%/%%/g; s/[\\&|]/\\&/g'
 }
 
-# Stages the unit with this installation's executable and configuration directory.
+# in_condition PATH: like in_unit, for the value of a condition, which is not quoted.
+in_condition() {
+    printf '%s\n' "$1" | sed 's/%/%%/g; s/[\\&|]/\\&/g'
+}
+
+# Stages the unit with this installation's executable and directories.
 lay_out_unit() {
     mkdir -p "$stage$(dirname "$unit")"
-    # A condition's value is not quoted.
-    condition=$(printf '%s\n' "$hosts" | sed 's/%/%%/g; s/[\\&|]/\\&/g')
-    sed "s|@PEERMON@|$(in_unit "$peermon")|; s|@CONFIG@|$(in_unit "$config")|; s|@HOSTS@|$condition|" \
+    sed "s|@PEERMON@|$(in_unit "$peermon")|; s|@CONFIG@|$(in_unit "$config")|
+        s|@HOSTS@|$(in_condition "$hosts")|; s|@STATE@|$(in_condition "$state")|" \
         "$source_folder/packaging/systemd/user/peermon.service" >"$stage$unit"
 }
 
 # for_detached COMMAND...: runs COMMAND with the file prefix in each runtime directory that this user owns, until it
 # succeeds. Another user may own the one in /tmp.
 for_detached() {
-    state=${XDG_STATE_HOME:-}
-    case $state in /*) ;; *) state=$HOME/.local/state ;; esac
     for folder in "$state/peermon/$(uname -n)" "/tmp/peermon-$(id -u)"; do
         [ -O "$folder" ] && [ ! -L "$folder" ] && "$@" "$folder/$(setting client.port 1981)" && return
     done
@@ -62,13 +65,52 @@ find_daemon() {
     tr '\0' '\n' 2>/dev/null <"/proc/$process/cmdline" | head -n 2 | tr '\n' ' ' | grep -Eq 'peermon (daemon |-)'
 }
 
-# Removes a detached daemon's runtime files.
+# Removes a detached daemon's runtime files, but not its history and drain.
 clear_detached() {
-    rm -f "$1".sock "$1".lock "$1".pid "$1".log "$1".log.old "$1".drained
-    rm -f "$1".history "$1".history.new "$1".history.previous "$1".history.aside
+    rm -f "$1".sock "$1".lock "$1".pid "$1".log "$1".log.old
     rmdir "${1%/*}" 2>/dev/null
     rmdir "$state/peermon" "$state" 2>/dev/null
     false
+}
+
+# Removes the history and drain of every host that shares this home. Call it while the settings have the client port.
+purge_state() {
+    client_port=$(setting client.port 1981)
+    for folder in "$state"/peermon/* "/tmp/peermon-$(id -u)"; do
+        [ -O "$folder" ] && [ ! -L "$folder" ] || continue
+        rm -f "$folder/$client_port".history* "$folder/$client_port.drained" "$folder/$client_port.sshd"
+    done
+}
+
+# Whether this user's running daemon was started with -c. Its role alone does not show that, because the user may just
+# have changed the setting.
+runs_with_collector_option() {
+    for_detached find_daemon ||
+        process=$("$built" query --status --json --port "$(setting client.port 1981)" 2>/dev/null | sed -n 's/.*"pid":\([0-9]*\).*/\1/p')
+    [ -n "$process" ] && [ -O "/proc/$process" ] && tr '\0' '\n' <"/proc/$process/cmdline" | grep -Eqx -e '-u?c.*|--collector'
+}
+
+# The file that makes this host's daemon a collector. The setting would apply to all hosts that share this home.
+collector_marker() {
+    printf '%s\n' "$settings/collector.$(uname -n | cut -d . -f 1).$(setting client.port 1981)"
+}
+
+# Stops the daemon, and chooses ports for the next one. That one is a collector if this one has -c.
+prepare_restart() {
+    keeps_role=no
+    if runs_with_collector_option; then
+        keeps_role=yes
+        # Store the role first, because the next steps may fail after the daemon has gone.
+        touch "$(collector_marker)"
+    fi
+
+    stop_user_daemon
+    program setup private-ports
+    if [ $keeps_role = yes ]; then
+        # The client port may have changed.
+        touch "$(collector_marker)"
+        say "this host stays a collector; to make it accept work, run: rm $(quoted "$(collector_marker)") && ./install.sh --user"
+    fi
 }
 
 # Stops the previously installed daemon, whether it is detached or run by systemd.
@@ -181,6 +223,16 @@ forget_client_port() {
     [ -z "$(setting client.port '')" ] || say "to use another daemon, remove client.port from $settings_file"
 }
 
+# An alias from 2.9.1 or earlier knows only this installation's program. A later system installation is in PATH.
+release_program_path() {
+    for alias in "$HOME"/.ssh/peermon/*.conf; do
+        [ ! -f "$alias" ] || sed -i "s|exec \"exec '[^']*/\.local/bin/peermon'|exec \"exec peermon|" "$alias" || true
+    done
+    if crontab -l 2>/dev/null | grep -q "^[^#]*/\.local/bin/peermon'* jobs"; then
+        say "your crontab resumes jobs with the removed program; once peermon is installed again, run peermon ssh-config prepare"
+    fi
+}
+
 # shellcheck disable=SC2086 # Each of those to join is a word.
 install_user() {
     set_user_folders
@@ -205,13 +257,13 @@ install_user() {
         return
     fi
 
-    stop_user_daemon
-    program setup private-ports
+    prepare_restart
     start_user_daemon
     if replace_lone_key --user; then
         stop_user_daemon
         start_user_daemon
     fi
+    [ ! -e "$(collector_marker)" ] || collector=true
     "$peermon" setup next --user $joins
     suggest_commands
 }
@@ -220,6 +272,8 @@ uninstall_user() {
     set_user_folders
     built=$peermon
     if [ ! -f "$manifest" ]; then
+        [ "$purge" = no ] ||
+            fail 1 "--purge needs an installation (no $manifest)" "the key and settings are in $settings, and each host's history and drain in $state/peermon/HOST; remove them by hand"
         stop_orphaned_daemon ||
             fail 1 "peermon is not installed for you (no $manifest)" "use the same HOME and XDG_DATA_HOME as when you installed it"
         say "stopped this host's daemon; its files were already removed"
@@ -231,7 +285,8 @@ uninstall_user() {
     stop_user_daemon
     ! user_systemd_runs || systemctl --user disable --quiet peermon.service 2>/dev/null || true
     # Timestamps of reminders.
-    rm -f "${XDG_STATE_HOME:-$HOME/.local/state}"/peermon/told-*
+    rm -f "$state"/peermon/told-*
+    [ "$purge" = no ] || purge_state
     for_detached clear_detached || true
     forget_client_port
     rm -f "$hosts/$(uname -n)" "$binaries"/.peermon.replaced.*
@@ -241,6 +296,12 @@ uninstall_user() {
     rm -rf "$hosts"
     remove_files "$manifest"
     ! user_systemd_runs || systemctl --user daemon-reload
-    say "uninstalled peermon; kept your key and settings in $settings"
+    release_program_path
+    if [ "$purge" = yes ]; then
+        rm -rf "$settings"
+        say "uninstalled peermon and removed your key, settings, history and drains"
+    else
+        say "uninstalled peermon; kept your key and settings in $settings, and the history and drains in $state/peermon"
+    fi
     ! has_system_daemon || say "the system's peermon remains; if your shell does not find it, run hash -r"
 }

@@ -8,7 +8,7 @@ use procfs::process::Process;
 
 use crate::config::paths::DaemonScope;
 use crate::config::values::Port;
-use crate::config::{DaemonConfigSources, Environment, FileSettings, system_install};
+use crate::config::{DaemonConfigSources, Environment, FileSettings, system_install, user_install};
 use crate::os::net::{listeners, udp};
 use crate::os::services::ServiceManager;
 use crate::os::shell;
@@ -35,7 +35,8 @@ pub(crate) fn service(scope: DaemonScope, action: &str) -> Option<String> {
     match scope {
         DaemonScope::System => Some(format!("{}{}", shell::sudo_prefix(), manager.command(action, "peermon"))),
         DaemonScope::User if manager == ServiceManager::Systemd && has_user_unit() => {
-            Some(format!("systemctl --user {action} peermon"))
+            let can_start = user_install::has_run_on_this_host(&Environment::of_process());
+            can_start.then(|| format!("systemctl --user {action} peermon"))
         }
         DaemonScope::User => None,
     }

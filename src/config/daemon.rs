@@ -9,6 +9,7 @@ use super::file::{FileSettings, SettingsFileError};
 use super::lines::FileWarning;
 use super::paths::{DaemonPaths, DaemonScope, Environment};
 use super::sense::{ConsoleSetting, EnabledChecks, HistoryHours};
+use super::user_install::collector_marker;
 use super::values::{Count, Interval, LogLevel, MaxDatagramSize, MemorySize, NetworkName, Port, TimeLimit, ValueError};
 use crate::facts::{ConsolePolicy, SchedulingPolicy};
 use crate::model::{HostName, Label};
@@ -198,14 +199,18 @@ impl DaemonConfigSources {
             (None, None) | (Some(_), Some(_)) => (host.advertise, host.interface),
         };
 
+        let client_port = client.port.unwrap_or(Port::CLIENT);
+        let has_collector_marker = self.scope == DaemonScope::User
+            && collector_marker(&self.environment, client_port).is_some_and(|marker| marker.exists());
+
         Ok(DaemonSettings {
             scope: self.scope,
             port: gossip.port.unwrap_or(Port::GOSSIP),
-            client_port: client.port.unwrap_or(Port::CLIENT),
+            client_port,
             tcp: client.tcp.unwrap_or(true),
             legacy_port: client.legacy_port,
             interval: gossip.interval.unwrap_or(Interval::DEFAULT),
-            is_monitor_only: host.collector.unwrap_or(false),
+            is_monitor_only: has_collector_marker || host.collector.unwrap_or(false),
             seeds: DefaultOrExplicitPath::new(gossip.machines, paths.seeds),
             valid_ips: DefaultOrExplicitPath::new(gossip.valid_ips, paths.valid_ips),
             key: DefaultOrExplicitPath::new(gossip.key_file, paths.key),

@@ -1,9 +1,10 @@
-//! Keeps an `install.sh --user` in a shared home from hiding the system daemon of other hosts.
+//! What distinguishes the hosts of a private installation that share a home, and therefore one `peermon.toml`.
 //!
-//! The installer writes its private daemon's client port to the user's `peermon.toml`, which every host that shares the
-//! home reads. It also records the hosts on which it ran. On any other host, clients can then ignore that port.
+//! `install.sh --user` writes its daemon's client port to that file. It also records the hosts on which it ran. On any
+//! other host, clients can then ignore that port, which would hide the system daemon.
 
 use std::fs;
+use std::path::PathBuf;
 
 use nix::unistd::gethostname;
 
@@ -33,6 +34,22 @@ pub(super) fn is_port_for_other_hosts(environment: &Environment, port: Port) -> 
         && !hosts.join(gethostname().unwrap_or_default()).exists()
         && !candidate_endpoints(environment, privileges::current_uid(), port).iter().any(has_socket)
         && nfs::read_dir(&hosts).into_iter().flatten().flatten().any(has_port)
+}
+
+/// Whether the installer or a private daemon has run on this host. The user's systemd unit starts nowhere else.
+pub(crate) fn has_run_on_this_host(environment: &Environment) -> bool {
+    let record = environment.data_folder.as_ref().map(|data| data.join(HOSTS_DIRECTORY));
+    let mut state_files = environment.host_state_folder.iter().flat_map(fs::read_dir).flatten().flatten();
+    record.is_some_and(|hosts| hosts.join(gethostname().unwrap_or_default()).exists())
+        || state_files.any(|file| file.file_name().as_encoded_bytes()[0].is_ascii_digit())
+}
+
+/// The file whose presence makes this host's private daemon with `port` a collector. Its name omits the host's domain,
+/// which may come and go.
+pub(crate) fn collector_marker(environment: &Environment, port: Port) -> Option<PathBuf> {
+    let host_name = gethostname().ok()?;
+    let short_name = host_name.to_str()?.split('.').next()?;
+    Some(environment.user_config_dir()?.join(format!("collector.{short_name}.{port}")))
 }
 
 /// Whether the installer set up a private daemon with `port` on this host.

@@ -71,9 +71,9 @@ fn user_install_provides_importable_python_library() {
     check_example(&machine, r#"PATH="$HOME/.local/bin:$PATH""#);
     // As in a crontab.
     check_example(&machine, r#"env -i HOME="$HOME" PATH=/usr/bin:/bin"#);
-    assert_eq!(machine.install_with("", "--uninstall --user").code, Some(0));
+    assert_eq!(machine.install_with("", "--uninstall --user --purge").code, Some(0));
     let leftovers = machine.list_files(HOME);
-    assert!(leftovers.iter().all(|file| file == ".config" || file.starts_with(".config/peermon")), "{leftovers:?}");
+    assert!(leftovers.iter().all(|file| file == ".config" || file == ".local"), "{leftovers:?}");
 }
 
 #[test]

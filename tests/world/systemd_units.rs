@@ -118,3 +118,11 @@ fn init_script_hands_over_to_systemd() {
     let Some(output) = container.run(include_str!("systemd_units/init_script.sh")) else { return };
     assert!(output.ends_with("finished\n"), "{output}");
 }
+
+#[test]
+fn login_starts_daemon_only_where_one_has_run() {
+    let user_units = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/systemd/user");
+    let container = Container { files: &[&user_units], ..Container::default() };
+    let Some(output) = container.run(include_str!("systemd_units/login.sh")) else { return };
+    assert!(output.ends_with("finished\n"), "{output}");
+}

@@ -21,8 +21,8 @@ use crate::cli::render::units;
 use crate::cli::settings::{gossip_port_hint, private_daemon_hint};
 use crate::cli::{daemon_commands, demo};
 use crate::client::{ClientError, DaemonSelector, Refusal};
-use crate::config::deployment;
 use crate::config::paths::{DaemonEndpoint, DaemonScope, candidate_endpoints};
+use crate::config::{Environment, deployment, user_install};
 use crate::model::HostName;
 use crate::os::net::listeners;
 use crate::os::net::udp::{self, UdpSocket};
@@ -290,7 +290,7 @@ fn port_conflict_finding(symptom: &str, socket: &UdpSocket) -> Finding {
 
 #[derive(Debug, PartialEq, Eq)]
 enum SystemdUnitState {
-    /// There is no systemd, or no such unit.
+    /// There is no systemd, or no unit that can start on this host.
     Unknown,
     Stopped,
     Failed(String),
@@ -298,7 +298,8 @@ enum SystemdUnitState {
 }
 
 fn unit_state(scope: DaemonScope) -> SystemdUnitState {
-    if !has_systemd() {
+    let can_start = scope == DaemonScope::System || user_install::has_run_on_this_host(&Environment::of_process());
+    if !has_systemd() || !can_start {
         return SystemdUnitState::Unknown;
     }
 

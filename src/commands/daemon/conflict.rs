@@ -1,11 +1,14 @@
 //! Names the running daemon that prevents another from starting, and says what to do instead.
 
+use std::fs;
+use std::path::Path;
+
 use crate::cli::daemon_commands;
 use crate::cli::exit::{Exit, Failure};
 use crate::client::{Client, ClientError, DaemonSelector, Refusal, SkipReason};
 use crate::config::paths::{DaemonEndpoint, DaemonScope};
 use crate::config::values::Port;
-use crate::config::{DaemonSettings, DefaultOrExplicitPath, Environment};
+use crate::config::{DaemonSettings, DefaultOrExplicitPath, Environment, user_install};
 use crate::os::process::{privileges, processes};
 use crate::os::shell;
 
@@ -51,14 +54,29 @@ pub(super) fn find(settings: &DaemonSettings, environment: &Environment) -> Opti
     let alternative = if daemon.is_private { second_daemon_hint } else { OWN_NETWORK_HINT.to_owned() };
     // A user who starts a private daemon does not mean to change the system's.
     let is_unrelated = settings.scope == DaemonScope::User && !daemon.is_private;
-    let reach = if daemon.is_private { " (the setting applies to every host that shares this home)" } else { "" };
+    let marker = user_install::collector_marker(environment, client_port).filter(|_| daemon.is_private);
     let hint = match (settings.is_monitor_only, daemon.is_collector) {
         _ if is_unrelated => format!("inspect it with 'peermon status'; {alternative}"),
-        (true, false) => format!("to make it a collector{reach}, {}", daemon.collector_commands(true)),
-        (false, true) => {
-            format!("it is a collector; to make it accept work{reach}, {}", daemon.collector_commands(false))
+        (true, false) => match marker {
+            Some(marker) => daemon.private_collector_hint(&marker),
+            None => format!("to make it a collector, {}", daemon.system_collector_commands(true)),
+        },
+        (false, true) if daemon.is_private => {
+            format!("it is a collector; to make it accept work, {}", daemon.private_restart_commands(""))
         }
-        (true, true) => format!("it is a collector already; {alternative}"),
+        (false, true) => {
+            format!("it is a collector; to make it accept work, {}", daemon.system_collector_commands(false))
+        }
+        (true, true) => match marker.filter(|marker| marker.exists()) {
+            Some(marker) => {
+                let remove = format!("rm {} && ", shell::quote_path(&marker));
+                format!(
+                    "it is a collector already; to make it accept work, {}",
+                    daemon.private_restart_commands(&remove)
+                )
+            }
+            None => format!("it is a collector already; {alternative}"),
+        },
         (false, false) => format!("inspect it with 'peermon status'; {alternative}"),
     };
     Some(Failure::new(Exit::Usage, message, hint))
@@ -121,12 +139,8 @@ impl RunningDaemon {
         if self.client_port == settings.client_port { format!("{hint} {client_option}") } else { hint }
     }
 
-    /// The instruction to set `host.collector` and restart this daemon.
-    fn collector_commands(&self, is_collector: bool) -> String {
-        if self.is_private {
-            return self.private_commands(&format!("peermon settings set --user host.collector {is_collector}"));
-        }
-
+    /// The instruction to set `host.collector` and restart the system daemon.
+    fn system_collector_commands(&self, is_collector: bool) -> String {
         let sudo = shell::sudo_prefix();
         let set = shell::peermon_as_root(&format!("settings set host.collector {is_collector}"));
         match daemon_commands::service(DaemonScope::System, "restart") {
@@ -135,17 +149,26 @@ impl RunningDaemon {
         }
     }
 
-    fn private_commands(&self, set: &str) -> String {
-        if let Some(restart) = daemon_commands::service(DaemonScope::User, "restart") {
-            return format!("run: {set} && {restart}");
+    /// The role is stored in `marker`, because `host.collector` would apply to every host that shares the home.
+    fn private_collector_hint(&self, marker: &Path) -> String {
+        let store = format!("{}touch {} && ", shell::mkdir_command_prefix(marker, ""), shell::quote_path(marker));
+        format!("to make it a collector until you remove this file, {}", self.private_restart_commands(&store))
+    }
+
+    /// The instruction to restart this private daemon. `prefix` is the start of the command line.
+    fn private_restart_commands(&self, prefix: &str) -> String {
+        // Restarting the unit would not end a daemon that was started by hand.
+        let control_groups = fs::read_to_string(format!("/proc/{}/cgroup", self.pid)).unwrap_or_default();
+        if control_groups.contains("/peermon.service")
+            && let Some(restart) = daemon_commands::service(DaemonScope::User, "restart")
+        {
+            return format!("run: {prefix}{restart}");
         }
 
         let mut command = "peermon daemon --user".to_owned();
         if self.port != Port::GOSSIP.get() || self.client_port != Port::CLIENT {
             command += &format!(" -p {} -l {}", self.port, self.client_port);
         }
-        format!(
-            "run this, followed by any other options that it needs: {set} && {command} --stop && {command} --detach"
-        )
+        format!("run this, followed by any other options that it needs: {prefix}{command} --stop && {command} --detach")
     }
 }

@@ -46,8 +46,6 @@ other_program_keeps_running() {
 name_server_leaves_shared_home() {
     start_bare_hosts
     install_in_shared_home
-    host=node2 exits 2 'peermon daemon -p 1288 -c'
-    shows 'every host that shares this home'
 
     if host=node2 on_terminal './install.sh --uninstall --user' &>"$screen" <<<n; then return 1; fi
     shows 'removes the program from all'
@@ -60,6 +58,94 @@ name_server_leaves_shared_home() {
     # node1 is now the only host of the installation.
     on_terminal './install.sh --uninstall --user' &>"$screen" </dev/null
     lacks 'y/N'
+}
+
+is_collector() { eventually exits 0 "peermon query --self --all --json ${1:-}" && shows '"collector":true'; }
+is_worker() { eventually exits 0 "peermon query --self --all --json ${1:-}" && shows '"collector":false'; }
+restart_daemon() { exits 0 'peermon daemon --user --stop; peermon daemon --user --detach'; }
+
+installer_keeps_collector_option() {
+    local way_back
+    start_bare_hosts
+    type_line './install.sh --user'
+
+    # Without the installer, the option lasts for one run.
+    host=node2 exits 0 'peermon daemon -p 1288 -c --detach'
+    host=node2 restart_daemon
+    host=node2 is_worker
+
+    host=node2 exits 0 'peermon daemon --user --stop; peermon daemon -p 1288 -c --detach'
+    host=node2 exits 0 './install.sh --user --join node1:1288'
+    lacks 'echo hello'
+    way_back=$(printed 'accept work, run: ')
+    host=node2 is_collector
+    host=node2 exits 0 './install.sh --user'
+    host=node2 is_collector
+    exits 0 './install.sh --user'
+    is_worker
+
+    host=node2 exits 0 "$way_back"
+    host=node2 is_worker
+
+    # The shared setting applies to every host, and the installer does not make it last.
+    exits 0 'peermon settings set --user host.collector true; ./install.sh --user'
+    is_collector
+    exits 0 'peermon settings set --user host.collector false; ./install.sh --user'
+    is_worker
+}
+
+installer_keeps_role_of_foreground_daemon() {
+    exits 0 'mkdir -m 700 /tmp/runtime'
+    enter 'XDG_RUNTIME_DIR=/tmp/runtime /mnt/peermon -p 1288 -c' &>"$LAB_DIR/daemon.log" &
+    eventually has_daemon
+    exits 0 'XDG_RUNTIME_DIR=/tmp/runtime ./install.sh --user'
+    is_collector
+}
+
+collector_hint_changes_one_daemon() {
+    start_bare_hosts
+    install_in_shared_home
+    host=node2 exits 2 'peermon daemon -p 1288 -c'
+    host=node2 follow 'that it needs: '
+    host=node2 restart_daemon
+    host=node2 is_collector
+
+    restart_daemon
+    is_worker
+    host=node2 exits 0 'peermon daemon --user --detach -p 1300 -l 1982'
+    host=node2 is_worker '-p 1982'
+
+    host=node2 exits 2 'peermon daemon'
+    host=node2 follow 'that it needs: '
+    host=node2 is_worker
+}
+
+history_and_drain_last_until_purge() {
+    local state=/home/ada/.local/state/peermon
+    exits 0 './install.sh --user; peermon drain --reason exam; ./install.sh --uninstall --user'
+    test -s $state/box/1981.history
+    exits 1 './install.sh --uninstall --user --purge'
+    shows $state
+    exits 0 './install.sh --user'
+    eventually exits 0 'peermon drain --list | grep exam'
+
+    exits 0 "mkdir $state/other; touch $state/other/{1981,1982}.history; ./install.sh --uninstall --user --purge"
+    same "$(find $state -type f)" $state/other/1982.history
+    test ! -e /home/ada/.config/peermon
+}
+
+alias_survives_trial() {
+    exits 0 './install.sh --user; peermon ssh-config install --no-probe'
+    # The form that 2.9.1 wrote.
+    printf '%s\n' "Match originalhost old exec \"exec '/home/ada/.local/bin/peermon' ssh-config pick --folder '/home/ada/.ssh' '--name' 'old'\"" \
+        '    Include "/home/ada/.ssh/peermon/picks/old:*"' | install -o ada -m 600 /dev/stdin /home/ada/.ssh/peermon/old.conf
+    printf '%s\n' '#!/bin/sh' 'echo @reboot /home/ada/.local/bin/peermon jobs' | install /dev/stdin /mnt/stand-ins/crontab
+
+    exits 0 './install.sh --uninstall --user'
+    shows 'crontab.*ssh-config prepare'
+    exits 0 'sudo ./install.sh'
+    eventually exits 0 'ssh -G lab | grep -x "hostkeyalias box"'
+    exits 0 'ssh -G old | grep -x "hostkeyalias box"'
 }
 
 deb_replaces_trial() {

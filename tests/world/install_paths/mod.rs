@@ -207,6 +207,31 @@ fn name_server_leaves_shared_home() {
 }
 
 #[test]
+fn installer_keeps_collector_option() {
+    check_after_trial("installer_keeps_collector_option");
+}
+
+#[test]
+fn installer_keeps_role_of_foreground_daemon() {
+    check_after_trial("installer_keeps_role_of_foreground_daemon");
+}
+
+#[test]
+fn collector_hint_changes_one_daemon() {
+    check_after_trial("collector_hint_changes_one_daemon");
+}
+
+#[test]
+fn history_and_drain_last_until_purge() {
+    check_after_trial("history_and_drain_last_until_purge");
+}
+
+#[test]
+fn alias_survives_trial() {
+    check_after_trial("alias_survives_trial");
+}
+
+#[test]
 fn deb_replaces_trial() {
     if !skip::unless_installed(&["/usr/bin/dpkg"]) {
         check_after_trial("deb_replaces_trial");
