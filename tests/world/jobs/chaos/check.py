@@ -198,7 +198,8 @@ def repeated_starts(history):
 
 def wrong_retries(history: History) -> Iterator[tuple[list[Job], str]]:
     for job in history.accepted_jobs():
-        deserves_retry = job.state in ("failed", "lost") and job.attempt <= job.count_of("--retries", 0)
+        has_command_failed = job.state in ("failed", "lost") and job.status != 0
+        deserves_retry = has_command_failed and job.attempt <= job.count_of("--retries", 0)
         if not job.retry:
             if deserves_retry and not job.cancel_requested:
                 yield [job], f"is {job.state}, but was not retried"
@@ -278,8 +279,9 @@ def is_state_true(history, job):
         case "done":
             return job.status == 0 and len(statuses) >= job.host_count and set(statuses) == {0}
         case "failed" if job.runs:
-            # A full disk fails a job on several hosts, whose coordinator writes the log.
-            has_lost_log = job.is_detached and job.host_count > 1 and job.status == 125
+            # A full disk stops a job on several hosts, whose coordinator writes the log. Any other job runs to its end.
+            was_stopped = job.host_count > 1 and job.status == 125
+            has_lost_log = job.is_detached and (was_stopped or (job.status == 0 and set(statuses) == {0}))
             return (
                 (job.status != 0 and job.status in statuses)
                 or (has_lost_log and history.had(["no_space"], ["/mnt/project"], job.runs[0].start, job.ended))
