@@ -49,7 +49,7 @@ fn own_host_needs_no_resolvable_name() {
 }
 
 #[test]
-fn job_skips_nameless_hosts_of_open_network() {
+fn job_skips_untrusted_hosts() {
     let cluster = Cluster::start(&[0; 6]);
     cluster.hosts[0].write(".config/peermon/peermon.toml", "");
     let script = "echo ${SEED-unset}";

@@ -4,6 +4,15 @@
 QUEUE=$RECORDS/queue/node2
 KNOWN_NAMES=$ADA/.local/state/peermon/known-names/node2
 
+# Unless $IS_KEYED is set, the network is open, so that only the name service can vouch for a host.
+eval "keyed_$(declare -f write_seeds)"
+write_seeds() {
+    keyed_write_seeds "$@"
+    [ -z "${IS_KEYED-}" ] || return 0
+    rm "$1/.config/peermon/gossip.key"
+    printf '[gossip]\nrequire_key = false\n' >"$1/.config/peermon/peermon.toml"
+}
+
 # start_faulty_network GPUS...: the faults of faults.c affect the user's commands, but not the daemons or sshds.
 start_faulty_network() {
     start_ada_network "$@"
@@ -230,10 +239,7 @@ nameless_host_is_skipped() {
 # start_keyed_network GPUS...: no name resolves, and each name has its own host key.
 start_keyed_network() {
     local host
-    start_faulty_network "$@"
-    peermon keygen "$ADA/.config/peermon/gossip.key"
-    for host in $(seq $((2 + $#))); do restart_daemon "$host"; done
-    eventually has_hosts $#
+    IS_KEYED=1 start_faulty_network "$@"
     for host in $(seq 3 $((2 + $#))); do echo "node$host $(host_key "$host")"; done >"$ADA/.ssh/known_hosts"
     begin no-name
 }
