@@ -56,7 +56,7 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     plan.held_ports = ssh_checks::bind_forwarded_ports(&args.forwards)?.into();
 
     let script = Script::find(&plan.spec);
-    slurm::script::advise(script.as_ref(), &args.job, &plan);
+    slurm::script::advise(script.as_ref(), &args.job, &plan)?;
     if let Some(script) = script.filter(|script| script.has_harmful_crlf) {
         plan.warn_once(format_args!("{} has CRLF line ends; convert it with dos2unix", script.name()));
     }
@@ -65,6 +65,7 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     }
 
     if args.detach {
+        input::reject_if_given(&to_strings(&args.job.command))?;
         return submit_detached(args, plan, launcher, env::args_os().collect(), None);
     }
 
@@ -85,8 +86,9 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     let search = HostSearch::new(&plan, launcher, requester, StartMode::Foreground, &NoopLaunchObserver);
     let result = foreground::run(search, rank_mode(args), &signals);
     let status = match result {
-        Ok(status) | Err(GiveUp::LoginFailed(status) | GiveUp::NoHost(status)) => status,
+        Ok(status) => status,
         Err(GiveUp::Error(failure)) => return Err(failure),
+        Err(reason) => reason.into(),
     };
     Ok(signals.print_error_and_get_exit_code(status, console))
 }
@@ -139,9 +141,6 @@ fn submit_detached(
     {
         log_path::warn_if_shared(&log, id, &store, &console);
     }
-    if code == 0 && rerun_of.is_none() {
-        input::warn_if_ignored(&to_strings(&args.job.command), id, &store, &console);
-    }
     Ok(code)
 }
 
@@ -158,6 +157,7 @@ pub(super) fn resubmit() -> io::Result<()> {
     let result = parse_saved_arguments(&original.arguments).and_then(|args| {
         let (mut plan, launcher) = prepare_run(&args, &console)?;
         let original_id = original.apply_to_rerun(&mut plan);
+        slurm::script::check_variables(Script::find(&plan.spec).as_ref(), &args.job, &plan)?;
         submit_detached(&args, plan, launcher, original.arguments.clone(), Some(original_id))
     });
     if let Err(failure) = &result {

@@ -56,6 +56,14 @@ impl Script {
         &self.command[self.index]
     }
 
+    /// Whether a shell reads it. That includes a script without `#!` that is run directly.
+    pub fn is_shell_script(&self) -> bool {
+        let interpreter_line = self.text.lines().next().and_then(|line| line.strip_prefix("#!"));
+        let has_shell_line = interpreter_line.map(|line| line.split_whitespace().any(script_position::is_shell));
+        self.command[..self.index].iter().any(|word| script_position::is_shell(word))
+            || has_shell_line.unwrap_or(self.index == 0)
+    }
+
     /// The job's command without the script's arguments.
     pub fn invocation(&self) -> &[String] {
         &self.command[..=self.index]

@@ -34,7 +34,7 @@ const LOGIN_SESSION_VARS: &str = "HOME USER LOGNAME SHELL PWD OLDPWD SHLVL _ HOS
 
 /// Values that describe a job in which the caller itself runs.
 const ENCLOSING_JOB_VARS: &str = "PEERMON_JOB* PEERMON_RESERVATION PEERMON_BACKGROUND PEERMON_GPUS PEERMON_CPUS \
-    PEERMON_RANK PEERMON_HOSTS PEERMON_WORKER* PEERMON_REASON SLURM_* SLURMD_* PBS_* LSB_* PMI_* PMIX_* OMPI_COMM_* OMPI_MCA_ess* \
+    PEERMON_RANK PEERMON_HOSTS PEERMON_WORKER* PEERMON_REASON LSB_* PMI_* PMIX_* OMPI_COMM_* OMPI_MCA_ess* \
     OMPI_MCA_orte_* TORCHELASTIC_* LOCAL_RANK GROUP_RANK LOCAL_WORLD_SIZE \
     APPTAINERENV_PEERMON_GPUS SINGULARITYENV_PEERMON_GPUS";
 
@@ -235,7 +235,7 @@ impl CallerEnvironment {
     }
 
     /// Gives the job a variable, as `--env` does.
-    pub fn set(&mut self, name: &str, value: String) {
+    pub fn set(&mut self, name: &str, value: impl Into<OsString>) {
         self.requested.push((name.into(), value.into()));
     }
 
@@ -268,6 +268,11 @@ fn describes_caller(name: &OsStr, value: &OsStr) -> bool {
     match name.to_str() {
         Some("RANK" | "WORLD_SIZE") => RANK_MARKER_VARS.split(' ').any(|marker| env::var_os(marker).is_some()),
         Some("MAIL") => Path::new(value).is_absolute(),
+        // Outside a batch job, the user has set these, as in `SLURM_ARRAY_TASK_ID=3 peermon run`.
+        Some(name) if name.starts_with("SLURM_") || name.starts_with("SLURMD_") => {
+            env::var_os("SLURM_JOB_ID").or(env::var_os("SLURM_JOBID")).is_some()
+        }
+        Some(name) if name.starts_with("PBS_") => env::var_os("PBS_JOBID").is_some(),
         // tcsh exports both.
         Some("HOST") => env::var_os("HOSTTYPE").is_some() || is_own_host_name(value),
         _ => false,

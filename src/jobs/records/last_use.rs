@@ -1,4 +1,4 @@
-//! Finds the latest job that was submitted with a given log or input, without reading every record.
+//! Finds the latest job that was submitted with a given log, without reading every record.
 //!
 //! `last-use/HASH` has that job's id. It serves only for warnings and to limit how often something is done, so
 //! failures are ignored.
@@ -21,7 +21,7 @@ impl JobStore {
         let path = self.last_use_path(resource);
         let previous = nfs::confirm_missing(&path, fs::read_to_string).ok().and_then(|text| text.parse().ok());
         ignore_error(
-            "remember the job's log or input",
+            "remember the job's log or advice",
             atomic_file::create_parent_dirs(&path).and_then(|()| atomic_file::write_unsynced(&path, id.to_string())),
         );
         previous

@@ -8,7 +8,7 @@ use crate::command::Outcome;
 
 /// Runs `script` in bash, where `submit` stands for `peermon run --detach`. It must succeed.
 #[track_caller]
-fn bash(cluster: &Cluster, script: &str) -> Outcome {
+pub fn bash(cluster: &Cluster, script: &str) -> Outcome {
     let template = cluster.command("run");
     let mut command = Command::new("/bin/bash");
     command.env_clear().envs(template.get_envs().filter_map(|(name, value)| Some((name, value?))));
@@ -60,23 +60,73 @@ fn log_of_unfinished_job_gets_warning() {
 }
 
 #[test]
-fn input_of_detached_job_is_reported() {
+fn input_of_detached_job_is_refused() {
     let cluster = Cluster::start(&[0]);
-    let outcome = bash(&cluster, "seq 3 >'my numbers'; submit -- wc -l <'my numbers'");
-    let suggestion = outcome.stderr.lines().last().unwrap();
+    let outcome = bash(&cluster, "seq 3 >'my numbers'; submit -- wc -l <'my numbers' || [ $? = 125 ]");
+    assert_mentions(&outcome, "</dev/null");
+    let (_, suggestion) = outcome.stderr.trim_end().split_once("submit: ").unwrap();
     assert_eq!(bash(&cluster, &format!("peermon wait $(submit --log count {suggestion}); cat count")).stdout, "3\n");
-    for (script, job_count, warning_count) in [
-        ("submit bash <<END\necho hello\nEND", 1, 1),
-        ("mkfifo slow; cat slow | peermon run --no-probe --detach cat | { cat; : >slow; }", 1, 1),
-        ("while read n; do submit echo $n; done <'my numbers'", 3, 0),
-        ("cat 'my numbers' | while read n; do submit echo $n; done", 3, 1),
-        ("true | { cat; submit true; }", 1, 0),
-        ("mkfifo idle; submit true <>idle", 1, 0),
+
+    for script in [
+        "! peermon run --no-probe --detach bash <<END\necho hello\nEND",
+        "! seq 3 | peermon run --no-probe --detach cat",
+        "mkfifo slow; cat slow | peermon run --no-probe --detach cat | { cat; : >slow; }",
     ] {
-        let outcome = bash(&cluster, &format!("{script}\npeermon wait --all"));
-        assert_eq!(outcome.stdout.lines().count(), job_count, "{script}: {outcome:?}");
-        assert_eq!(outcome.stderr.matches("no standard input").count(), warning_count, "{script}: {outcome:?}");
+        let outcome = bash(&cluster, script);
+        assert_eq!(outcome.stdout, "", "{script}");
+        assert_mentions(&outcome, "no standard input");
     }
+}
+
+#[test]
+fn input_of_a_loop_is_left_alone() {
+    let cluster = Cluster::start(&[0]);
+    for (script, job_count) in [
+        ("seq 2 >numbers; while read n; do submit echo $n; done <numbers", 2),
+        ("seq 2 | while read n; do submit echo $n; done", 2),
+        ("seq 2 | while read n; do id=$(peermon run --no-probe --detach echo $n); echo $id; done", 2),
+        ("while read n; do echo $(submit echo $n); done < <(seq 2)", 2),
+        ("seq 2 | xargs -n 1 peermon run --no-probe --detach echo", 2),
+        ("true | { cat; exec peermon run --no-probe --detach true; }", 1),
+        ("mkfifo idle; submit true <>idle", 1),
+    ] {
+        let outcome = bash(&cluster, &format!("{script}\npeermon wait --all 2>/dev/null"));
+        assert_eq!((outcome.stdout.lines().count(), outcome.stderr.as_str()), (job_count, ""), "{script}");
+    }
+}
+
+#[test]
+fn unset_batch_variable_is_refused() {
+    let cluster = Cluster::start(&[0]);
+    let script = "#!/bin/bash\n#SBATCH -t 5\necho index $SLURM_ARRAY_TASK_ID ${SLURM_JOB_NAME-none}\n";
+    fs::write(cluster.directory.path().join("job.sh"), script).unwrap();
+    for command in [
+        "submit bash job.sh",
+        "submit bash job.sh",
+        "peermon run --no-probe bash job.sh",
+        "SLURM_ARRAY_TASK_ID=3 submit --export minimal bash job.sh",
+        "SLURM_JOB_ID=9 SLURM_ARRAY_TASK_ID=3 submit bash job.sh",
+    ] {
+        let outcome = bash(&cluster, &format!("{command} || [ $? = 125 ]"));
+        assert_eq!(outcome.stdout, "", "{command}");
+        assert_mentions(&outcome, "job.sh uses $SLURM_ARRAY_TASK_ID, which");
+        assert_mentions(&outcome, "--time 5m");
+    }
+
+    for command in [
+        "SLURM_ARRAY_TASK_ID=3 peermon run",
+        "SLURM_JOB_ID=9 SLURM_JOB_NAME=outer peermon run --env SLURM_ARRAY_TASK_ID=3",
+    ] {
+        assert_eq!(bash(&cluster, &format!("{command} --no-probe bash job.sh")).stdout, "index 3 none\n");
+    }
+}
+
+#[test]
+fn guarded_batch_variable_is_accepted() {
+    let cluster = Cluster::start(&[0]);
+    let script = "#SBATCH -t 5\nif [ -n \"$SLURM_JOB_ID\" ]; then cd $SLURM_SUBMIT_DIR; fi\necho ran\n";
+    assert_eq!(advice(&cluster, script, "bash job.sh").stdout, "ran\n");
+    assert_eq!(advice(&cluster, "echo ran $SLURM_JOB_ID\n", "bash job.sh").stdout, "ran\n");
 }
 
 /// Writes `job.sh`, which is not executable, and returns what `peermon run ARGUMENTS` says about it.
@@ -192,7 +242,7 @@ fn parts_without_equivalent_are_named() {
     }
     assert!(!["COMMENT", "GIVEN", "--time"].iter().any(|text| outcome.stderr.contains(text)), "{outcome:?}");
     assert_eq!(advice(&cluster, script, "cat job.sh").stderr, "");
-    assert_mentions(&bash(&cluster, "mv job.sh lr=1.sh; peermon run --no-probe sh lr=1.sh"), "--array");
+    assert_mentions(&bash(&cluster, "mv job.sh lr=1.sh; ! peermon run --no-probe sh lr=1.sh"), "--array");
     assert_eq!(advice(&cluster, "#PBS_ROOT=/opt is a comment", "sh job.sh").stderr, "");
 }
 

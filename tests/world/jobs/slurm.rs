@@ -13,7 +13,7 @@ fn documented_array_is_converted() {
     }
     script += r#"
 echo 'import os, sys; print(sys.argv[2], os.environ["PEERMON_GPUS"], os.environ["PEERMON_CPUS"])' >fit.py
-exits 127 "$(grep -o 'peermon run.* -- ' submit.sh)" submit slurm.sh
+exits 125 "$(grep -o 'peermon run.* -- ' submit.sh)" submit slurm.sh
 same "$(on 2 bash -e submit.sh 2>&1 >ids)" ''
 same "$(for id in $(<ids); do cat fit-$id.out; done)" $'1 0 2\n2 0 2\n3 0 2'
 # The input of a remote command is an idle pipe.

@@ -12,9 +12,12 @@ if sys.argv[1:] == ["--seed", "2"]:
 print("epoch 2: loss 0.41")
 END
 
+# The command must exit with $EXPECTED_STATUS, or else 0.
 run_on_terminal() {
+    local status=0
     echo '=== next command ==='
-    TERM=dumb script -qec "$1" /dev/null </dev/null
+    TERM=dumb script -qec "$1" /dev/null </dev/null || status=$?
+    same $status "${EXPECTED_STATUS-0}"
 }
 
 # Runs three jobs, of which the second fails.

@@ -104,7 +104,7 @@ fn gpu_group_output_matches() {
 #[test]
 fn slurm_guide_output_matches() {
     let batch_script = code_blocks(&read_page("slurm.md"))[0].lines.join("\n");
-    check_in_lab("slurm.md", &format!("cat >array.sh <<'END'\n{batch_script}\nEND"));
+    check_in_lab("slurm.md", &format!("EXPECTED_STATUS=125\ncat >array.sh <<'END'\n{batch_script}\nEND"));
 }
 
 #[test]

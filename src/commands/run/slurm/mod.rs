@@ -5,6 +5,7 @@ mod log_names;
 mod mpirun;
 mod options;
 pub(super) mod script;
+mod variables;
 
 use std::env;
 

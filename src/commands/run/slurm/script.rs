@@ -1,14 +1,19 @@
-//! Warns about a script whose `#SBATCH` or `#PBS` lines have no effect, and prints the equivalent command.
+//! Warns about a script whose `#SBATCH` or `#PBS` lines have no effect, and prints the equivalent command. Refuses
+//! the script if it cannot work without the batch system's variables.
 
 use std::collections::BTreeSet;
+use std::ffi::OsString;
 
 use super::options::{self, Equivalent, Request, Tasks};
-use super::{is_valid, mpirun, run_arguments};
+use super::{is_valid, mpirun, run_arguments, variables};
 use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
 use crate::commands::run::args::JobArgs;
 use crate::commands::run::script::Script;
 use crate::commands::run::to_strings;
+use crate::config::export::Export;
 use crate::jobs::caller::advice;
+use crate::jobs::caller::environment::EnvInheritance;
 use crate::jobs::caller::plan::JobPlan;
 use crate::os::shell;
 
@@ -69,14 +74,19 @@ impl Advice {
     }
 }
 
-/// Warns about all that the job expects from a batch system.
-pub(crate) fn advise(script: Option<&Script>, args: &JobArgs, plan: &JobPlan) {
+/// Warns about all that the job expects from a batch system, and fails as [`check_variables`] does.
+pub(crate) fn advise(script: Option<&Script>, args: &JobArgs, plan: &JobPlan) -> Result<(), Failure> {
     let text = script.map_or("", |script| &script.text);
     let mpirun_calls = mpirun::find_calls(&to_strings(&args.command), text);
-    let directive = text.lines().find_map(|line| split_directive(line.trim_start()));
+    let result = check_variables(script, args, plan);
 
-    if let (Some(script), Some((directive, _))) = (script, directive) {
-        warn_about_directives(script, directive, &mpirun_calls, args, plan);
+    if let (Some(script), Some(directive)) = (script, first_directive(text)) {
+        let advice = advice_for_directives(script, directive, &mpirun_calls, args, plan);
+        // Do not repeat advice that this terminal session has recently had for the same script, unless it is refused.
+        let is_empty = advice.notes.is_empty() && advice.additions.is_empty();
+        if result.is_err() || !is_empty && advice::is_due((script.invocation(), &advice), plan.request.id) {
+            print_advice(advice, script, directive, args, &plan.console);
+        }
     } else if let Some(cpus) = args.cpus
         && mpirun_calls.iter().any(|call| mpirun::lacks_rank_count(call))
         && advice::is_due(("mpirun", text), plan.request.id)
@@ -85,28 +95,58 @@ pub(crate) fn advise(script: Option<&Script>, args: &JobArgs, plan: &JobPlan) {
             "mpirun ignores --cpus; for one rank per reserved CPU, use --env OMP_NUM_THREADS=1 and mpirun -np {cpus}"
         ));
     }
+    result
 }
 
-fn warn_about_directives(
+/// Fails if a batch script would expand a variable of the batch system to nothing. `rm -rf scratch/$SLURM_JOB_ID` would
+/// then delete the files of all jobs.
+pub(crate) fn check_variables(script: Option<&Script>, args: &JobArgs, plan: &JobPlan) -> Result<(), Failure> {
+    let Some(script) = script.filter(|script| script.is_shell_script() && first_directive(&script.text).is_some())
+    else {
+        return Ok(());
+    };
+
+    let given = job_variable_names(args, plan);
+    let unset = variables::find_required(&script.text).into_iter().filter(|name| !given.contains(&name.into()));
+    let unset: Vec<String> = unset.map(|name| format!("${name}")).collect();
+    if unset.is_empty() {
+        return Ok(());
+    }
+    let message = format!("{} uses {}, which only a batch system sets", script.name(), unset.join(" and "));
+    Err(Failure::new(Exit::Usage, message, "change the script, or give each a value with --env NAME=VALUE"))
+}
+
+fn job_variable_names(args: &JobArgs, plan: &JobPlan) -> Vec<OsString> {
+    // `-l` usually names another account.
+    let is_minimal = plan.export == Export::Minimal || plan.export == Export::Auto && args.login.is_some();
+    let inheritance = if is_minimal { EnvInheritance::Minimal } else { EnvInheritance::All };
+    plan.context.variables(inheritance, 0).into_iter().map(|(name, _)| name).collect()
+}
+
+/// The options of this `peermon run`.
+fn given_arguments(args: &JobArgs) -> Vec<String> {
+    let mut given = run_arguments();
+    given.truncate(given.len() - args.command.len());
+    given.pop_if(|word| word == "--");
+    given
+}
+
+fn advice_for_directives(
     script: &Script,
     directive: &str,
     mpirun_calls: &[Vec<String>],
     args: &JobArgs,
     plan: &JobPlan,
-) {
-    let mut given = run_arguments();
-    given.truncate(given.len() - args.command.len());
-    given.pop_if(|word| word == "--");
-
+) -> Advice {
     let (requests, notes) = read_directives(&script.text);
     let tasks = Tasks::requested_by(&requests);
     let mut advice = Advice { notes, ..Advice::default() };
-    advice.translate(&requests, &given, !mpirun_calls.is_empty());
+    advice.translate(&requests, &given_arguments(args), !mpirun_calls.is_empty());
     if advice.adds("--cpus") && !args.env.iter().any(|variable| variable.name() == "OMP_NUM_THREADS") {
         advice.additions.extend(tasks.and_then(Tasks::thread_option));
     }
 
-    advice.notes.extend(describe_dependencies(&script.text, args, tasks));
+    advice.notes.extend(describe_dependencies(&script.text, &job_variable_names(args, plan), tasks));
     if mpirun_calls.iter().any(|call| mpirun::lacks_rank_count(call)) {
         // PBS has no tasks.
         let count = match tasks {
@@ -115,24 +155,25 @@ fn warn_about_directives(
         };
         advice.notes.push(format!("mpirun does not know the number of tasks: use mpirun -np {count}"));
     }
+    advice
+}
 
-    // Do not repeat advice that this terminal session has recently had for the same script.
-    let is_empty = advice.notes.is_empty() && advice.additions.is_empty();
-    if is_empty || !advice::is_due((script.invocation(), &advice), plan.request.id) {
-        return;
-    }
-
+fn print_advice(mut advice: Advice, script: &Script, directive: &str, args: &JobArgs, console: &Console) {
     if !advice.additions.is_empty() {
         let command = script.runnable_command(advice.adds("--chdir"));
-        let given_options = options::parse_slurm(&given);
-        let options = given_options.iter().map(|option| restore_env_value(option, args, &plan.console));
+        let given_options = options::parse_slurm(&given_arguments(args));
+        let options = given_options.iter().map(|option| restore_env_value(option, args, console));
         let options: Vec<String> = options.chain(advice.additions).flatten().collect();
         advice.notes.push("to apply the script's requests, submit it as:".to_owned());
         advice.notes.push(format!("peermon run {} -- {}", shell::join(&options), shell::join(&command)));
     }
 
     let notes = advice.notes.join("\n    ");
-    plan.console.warn(format_args!("the {directive} lines of {} have no effect\n    {notes}", script.name()));
+    console.warn(format_args!("the {directive} lines of {} have no effect\n    {notes}", script.name()));
+}
+
+fn first_directive(text: &str) -> Option<&str> {
+    text.lines().find_map(|line| split_directive(line.trim_start())).map(|(directive, _)| directive)
 }
 
 fn split_directive(line: &str) -> Option<(&str, &str)> {
@@ -163,8 +204,8 @@ fn read_directives(text: &str) -> (Vec<Request>, Vec<String>) {
     (requests, notes)
 }
 
-/// Names `srun`, and the batch system's variables that neither the script nor `--env` sets.
-fn describe_dependencies(text: &str, args: &JobArgs, tasks: Option<Tasks>) -> Vec<String> {
+/// Names `srun`, and the batch system's variables that are neither `given` to the job nor set by the script.
+fn describe_dependencies(text: &str, given: &[OsString], tasks: Option<Tasks>) -> Vec<String> {
     let lines = text.lines().filter(|line| is_command(line));
     let words = lines.flat_map(|line| line.split(|char: char| !char.is_ascii_alphanumeric() && char != '_'));
     let describe = |word: &str| {
@@ -172,8 +213,7 @@ fn describe_dependencies(text: &str, args: &JobArgs, tasks: Option<Tasks>) -> Ve
             return Some(format!("srun has no equivalent: {}", srun_replacement(tasks)));
         }
 
-        let is_variable = word.starts_with("SLURM_") || word.starts_with("SLURMD_") || word.starts_with("PBS_");
-        if !is_variable || args.env.iter().any(|variable| variable.name() == word) {
+        if !variables::is_batch_variable(word) || given.contains(&word.into()) {
             return None;
         }
 
