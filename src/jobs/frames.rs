@@ -264,6 +264,9 @@ pub(crate) enum JobEnd {
     NotExecutable(String),
     /// The program is a script whose interpreter is missing. Since version 3.
     NoInterpreter(String),
+    /// The job would run another script or interpreter than the submitted one. Only for a caller whose
+    /// [`JobSpec::program_files`] require that.
+    OtherProgram(String),
     /// The log, or its directory if the log does not exist, is missing or not writable. Since version 3.
     NoLog {
         message: String,

@@ -13,14 +13,20 @@ use nix::sys::statvfs::statvfs;
 use nix::unistd::{AccessFlags, Uid, access};
 
 use super::frames::{JobEnd, JobSpec};
+use super::program_files;
 use crate::os::fs::nfs;
+
+const BASH: &str = "/bin/bash";
 
 /// The kernel reads this much of a script's first line.
 const INTERPRETER_LINE_BYTES_MAX: u64 = 256;
 
 /// Fails with the error that would keep the job from starting on this host, in a form that the caller's version knows.
 pub(super) fn check(spec: &JobSpec, log: Option<&Path>) -> Result<(), JobEnd> {
-    let result = check_directory(spec).and_then(|()| check_program(spec)).and_then(|()| log.map_or(Ok(()), check_log));
+    let result = check_directory(spec)
+        .and_then(|()| check_program(spec))
+        .and_then(|()| program_files::check(spec))
+        .and_then(|()| log.map_or(Ok(()), check_log));
     // Callers before protocol version 3 do not know these two errors, and get the nearest older ones.
     result.map_err(|end| match end {
         JobEnd::NoInterpreter(_) if spec.version < 3 => JobEnd::NotFound,
@@ -121,15 +127,21 @@ pub(super) fn shell_wrapper(spec: &JobSpec) -> &'static [&'static str] {
     }
 
     match find_executable(spec, program) {
-        Ok(Some(path)) if !first_bytes(&path).starts_with(b"\x7fELF") && interpreters(&path).is_empty() => {
-            if Path::new("/bin/bash").exists() {
-                &["/bin/bash", "--norc", "-c", r#"exec "$0" "$@""#]
-            } else {
-                &["/bin/sh", "-c", r#"exec "$0" "$@""#]
-            }
-        }
+        Ok(Some(path)) if !is_compiled(&path) && interpreters(&path).is_empty() => match default_shell() {
+            BASH => &[BASH, "--norc", "-c", r#"exec "$0" "$@""#],
+            _ => &["/bin/sh", "-c", r#"exec "$0" "$@""#],
+        },
         _ => &[],
     }
+}
+
+/// The shell that runs a script without `#!`.
+pub(super) fn default_shell() -> &'static str {
+    if Path::new(BASH).exists() { BASH } else { "/bin/sh" }
+}
+
+pub(super) fn is_compiled(program: &Path) -> bool {
+    first_bytes(program).starts_with(b"\x7fELF")
 }
 
 pub(super) fn is_shell_function(spec: &JobSpec, program: &OsStr) -> bool {
@@ -147,8 +159,11 @@ fn first_bytes(script: &Path) -> Vec<u8> {
 
 /// The words of the `#!` line of `script`.
 pub(super) fn interpreter_words(script: &Path) -> Vec<OsString> {
-    let start = first_bytes(script);
-    let line = start.strip_prefix(b"#!").and_then(|rest| rest.split(|byte| *byte == b'\n').next()).unwrap_or_default();
+    parse_interpreter_line(&first_bytes(script))
+}
+
+pub(super) fn parse_interpreter_line(text: &[u8]) -> Vec<OsString> {
+    let line = text.strip_prefix(b"#!").and_then(|rest| rest.split(|byte| *byte == b'\n').next()).unwrap_or_default();
     let words = line.split(|byte| b" \t".contains(byte)).filter(|word| !word.is_empty());
     words.map(|word| OsStr::from_bytes(word).to_owned()).collect()
 }

@@ -1,7 +1,8 @@
 //! Notices that a command would run other code on the job's host than on the submitting host.
 //!
 //! For example, `python` may be another version there. The submitting process describes the files that the command line
-//! names. The job's host looks up the same names, and warns of differences.
+//! names. The job's host looks up the same names. It rejects the job if a [`Requirement`] is not met, and warns of
+//! other differences, which may be intended.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
@@ -13,7 +14,7 @@ use std::path::{Path, PathBuf};
 use flate2::CrcReader;
 use serde::{Deserialize, Serialize};
 
-use super::frames::JobSpec;
+use super::frames::{JobEnd, JobSpec};
 use super::paths;
 use crate::launch::script_position;
 use crate::os::fs::nfs;
@@ -58,6 +59,15 @@ enum Reference {
     Script(OsString),
 }
 
+/// What must hold for a file on the job's host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Requirement {
+    /// For a script that an interpreter runs, or that is given by its path.
+    SameContents,
+    /// For the user's own interpreter, whose packages the system's lacks.
+    NoSystemProgram,
+}
+
 /// What a [`Reference`] resolves to on one host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ProgramFile {
@@ -67,10 +77,19 @@ pub(crate) struct ProgramFile {
     target: OsString,
     /// The size and CRC-32 of a readable file that a user has installed.
     contents: Option<(u64, u32)>,
+    /// Older supervisors ignore it, and only warn.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    requirement: Option<Requirement>,
 }
 
 impl ProgramFile {
     fn find(spec: &JobSpec, reference: Reference) -> Option<Self> {
+        // An editor on another host may just have replaced the file.
+        let (Reference::Program(name) | Reference::Script(name)) = &reference;
+        if matches!(reference, Reference::Script(_)) || is_path(name) {
+            nfs::revalidate_parent(&Path::new(&spec.directory).join(name));
+        }
+
         let path = match &reference {
             Reference::Program(name) if paths::is_shell_function(spec, name) => return None,
             Reference::Program(name) => paths::find_executable(spec, name).ok()??,
@@ -79,16 +98,31 @@ impl ProgramFile {
         let metadata = nfs::metadata(&path).ok().filter(fs::Metadata::is_file)?;
         let target = fs::canonicalize(&path).ok()?;
 
-        // Compare the contents only of files that a user has installed. A file of root counts as the administrator's,
-        // unless root is the user.
-        let is_administered = metadata.uid() == 0 && privileges::current_uid() != 0;
-        let contents = if is_administered || is_in_system_directory(&path) || is_in_system_directory(&target) {
-            None
-        } else {
-            checksum(&path).ok().map(|sum| (metadata.len(), sum))
-        };
+        // Compare the contents only of files that a user has installed.
+        let is_users =
+            !is_administered(&metadata) && !is_in_system_directory(&path) && !is_in_system_directory(&target);
+        let contents = if is_users { size_and_checksum(&path).ok() } else { None };
         let path: PathBuf = path.components().collect();
-        Some(Self { reference, path: path.into(), target: target.into(), contents })
+        Some(Self { reference, path: path.into(), target: target.into(), contents, requirement: None })
+    }
+
+    /// Describes a program, with what the job's host must have.
+    fn of_program(spec: &JobSpec, name: &OsStr) -> Option<Self> {
+        let file = Self::find(spec, Reference::Program(name.to_owned()))?;
+        let requirement = if is_interpreter(name) {
+            (!is_in_system_directory(file.path.as_ref())).then_some(Requirement::NoSystemProgram)
+        } else {
+            (is_path(name) && !paths::is_compiled(file.path.as_ref())).then_some(Requirement::SameContents)
+        };
+        Some(Self { requirement, ..file })
+    }
+
+    fn violates_requirement_of(&self, submitted: &Self) -> bool {
+        match submitted.requirement {
+            Some(Requirement::SameContents) => self.contents.zip(submitted.contents).is_some_and(|(a, b)| a != b),
+            Some(Requirement::NoSystemProgram) => is_in_system_directory(self.path.as_ref()),
+            None => false,
+        }
     }
 
     fn difference_from(&self, submitted: &Self) -> Option<String> {
@@ -119,32 +153,51 @@ impl ProgramFile {
     }
 }
 
-/// Describes the command's programs, then their `#!` interpreters, and then its first script argument.
+/// Describes the programs and scripts that the command names.
 pub(super) fn describe(spec: &JobSpec) -> Vec<ProgramFile> {
     let commands = split_commands(&spec.command);
-    let mut files: Vec<ProgramFile> = commands.iter().flat_map(|words| find_programs(spec, words)).collect();
+    let mut files = Vec::new();
+    for (index, words) in commands.iter().enumerate() {
+        let mut found = find_programs(spec, words);
+        let programs = found.iter().filter(|file| matches!(file.reference, Reference::Program(_)));
+        let lines: Vec<Vec<OsString>> = programs.map(|file| paths::interpreter_words(file.path.as_ref())).collect();
+        for words in lines.iter().flat_map(|line| split_commands(line)) {
+            found.extend(find_programs(spec, &words));
+        }
 
-    let lines: Vec<Vec<OsString>> = files.iter().map(|file| paths::interpreter_words(file.path.as_ref())).collect();
-    for words in lines.iter().flat_map(|line| split_commands(line)) {
-        files.extend(find_programs(spec, &words));
+        // Only the first command of `sh -c` has requirements. It may change the directory, `PATH` or files for the others.
+        if index > 1 {
+            found.iter_mut().for_each(|file| file.requirement = None);
+        }
+        files.extend(found);
     }
 
-    let pairs = commands.iter().flat_map(|words| words.windows(2));
-    let mut scripts = pairs.filter(|pair| is_script_argument(pair[0], pair[1]));
-    files.extend(scripts.find_map(|pair| ProgramFile::find(spec, Reference::Script(pair[1].to_owned()))));
+    // A script that is given to another program, such as torchrun, may be run or only read.
+    if !files.iter().any(|file| matches!(file.reference, Reference::Script(_))) {
+        let mut scripts = commands.iter().flat_map(|words| &words[1..]).filter(|word| has_script_extension(word));
+        files.extend(scripts.find_map(|word| ProgramFile::find(spec, Reference::Script(word.into()))));
+    }
     files
 }
 
-/// The program of one command, with its wrappers. Its arguments are not looked up, because they may be data on a slow server.
+/// The program of one command, with its wrappers, and its script if it is an interpreter. Other arguments are not looked
+/// up, because they may be data on a slow server.
 fn find_programs(spec: &JobSpec, words: &[&OsStr]) -> Vec<ProgramFile> {
     let mut files = Vec::new();
     let mut follows_wrapper = false;
-    for word in words.iter().copied().filter(|word| !is_assignment(word) && !is_named_in(SHELL_KEYWORDS, word)) {
-        let file = ProgramFile::find(spec, Reference::Program(word.to_owned()));
+    for (index, word) in words.iter().copied().enumerate() {
+        if is_option(word) || is_assignment(word) || is_named_in(SHELL_KEYWORDS, word) {
+            continue;
+        }
+        let file = ProgramFile::of_program(spec, word);
         // After a wrapper, a word that names no program is its argument, like the `10` in `timeout 10 python`.
         let is_wrapper_argument = follows_wrapper && file.is_none();
         files.extend(file);
 
+        if is_interpreter(word) {
+            files.extend(find_script(spec, &words[index..]));
+            break;
+        }
         if !is_named_in(WRAPPERS, word) && !is_wrapper_argument {
             break;
         }
@@ -153,11 +206,48 @@ fn find_programs(spec: &JobSpec, words: &[&OsStr]) -> Vec<ProgramFile> {
     files
 }
 
-/// One warning about all files that differ from the caller's. A missing file is left for the command to report.
+/// The script that the interpreter `words[0]` runs.
+fn find_script(spec: &JobSpec, words: &[&OsStr]) -> Option<ProgramFile> {
+    for pair in words.windows(2) {
+        let (previous, word) = (pair[0], pair[1]);
+        // A module or a command takes the place of the script.
+        if word == "-m" || word == "-c" || word == "-e" && !is_shell(words[0]) {
+            return None;
+        }
+        if is_option(word) {
+            continue;
+        }
+
+        if let Some(file) = ProgramFile::find(spec, Reference::Script(word.to_owned())) {
+            return Some(ProgramFile { requirement: Some(Requirement::SameContents), ..file });
+        }
+        // Go on only after an option's value, like the `ignore` in `python -W ignore fit.py`.
+        if !is_option(previous) || has_script_extension(word) {
+            return None;
+        }
+    }
+    None
+}
+
+/// Fails if a file on this host violates its requirement. A missing file is left for the command to report.
+pub(super) fn check(spec: &JobSpec) -> Result<(), JobEnd> {
+    for submitted in spec.program_files.iter().filter(|file| file.requirement.is_some()) {
+        if let Some(file) = ProgramFile::find(spec, submitted.reference.clone())
+            && file.violates_requirement_of(submitted)
+            && let Some(difference) = file.difference_from(submitted)
+        {
+            return Err(JobEnd::OtherProgram(difference));
+        }
+    }
+    Ok(())
+}
+
+/// One warning about the files that differ from the caller's, but that [`check`] accepts.
 pub(super) fn find_differences(spec: &JobSpec) -> Option<String> {
     let mut differences = Vec::new();
-    for submitted in &spec.program_files {
+    for submitted in spec.program_files.iter().filter(|file| file.requirement != Some(Requirement::SameContents)) {
         if let Some(file) = ProgramFile::find(spec, submitted.reference.clone())
+            && !file.violates_requirement_of(submitted)
             && let Some(difference) = file.difference_from(submitted)
             && !differences.contains(&difference)
         {
@@ -167,7 +257,7 @@ pub(super) fn find_differences(spec: &JobSpec) -> Option<String> {
     if differences.is_empty() { None } else { Some(differences.join("; ")) }
 }
 
-/// The words, without options, of the command line and of each command that it passes to `sh -c`.
+/// The words of the command line and of each command that it passes to `sh -c`.
 fn split_commands(arguments: &[OsString]) -> Vec<Vec<&OsStr>> {
     let script_index = (0..arguments.len().min(WORDS_MAX)).find(|index| expects_shell_command(&arguments[..*index]));
     let (outer, rest) = arguments.split_at(script_index.unwrap_or(arguments.len()));
@@ -180,7 +270,7 @@ fn split_commands(arguments: &[OsString]) -> Vec<Vec<&OsStr>> {
     }
 
     for words in &mut commands {
-        words.retain(|word| !word.is_empty() && !is_option(word));
+        words.retain(|word| !word.is_empty());
         words.truncate(WORDS_MAX);
     }
     commands.retain(|words| !words.is_empty());
@@ -213,10 +303,16 @@ fn is_assignment(word: &OsStr) -> bool {
     word.as_bytes().iter().find(|byte| b"=/".contains(byte)) == Some(&b'=')
 }
 
-fn is_script_argument(previous_word: &OsStr, word: &OsStr) -> bool {
-    is_shell(previous_word)
-        || is_named_in("python python3 perl ruby", previous_word)
-        || Path::new(word).extension().is_some_and(|extension| is_named_in(SCRIPT_EXTENSIONS, extension))
+fn is_interpreter(word: &OsStr) -> bool {
+    word.to_str().is_some_and(script_position::is_interpreter)
+}
+
+fn is_path(word: &OsStr) -> bool {
+    word.as_bytes().contains(&b'/')
+}
+
+fn has_script_extension(word: &OsStr) -> bool {
+    Path::new(word).extension().is_some_and(|extension| is_named_in(SCRIPT_EXTENSIONS, extension))
 }
 
 fn is_named_in(names: &str, path: &OsStr) -> bool {
@@ -227,8 +323,15 @@ fn is_in_system_directory(path: &Path) -> bool {
     SYSTEM_DIRECTORIES.iter().any(|directory| path.starts_with(directory))
 }
 
-fn checksum(path: &Path) -> io::Result<u32> {
-    let mut reader = CrcReader::new(File::open(path)?.take(CHECKSUM_BYTES_MAX));
+/// A file of root counts as the administrator's, unless root is the user.
+pub(super) fn is_administered(file: &fs::Metadata) -> bool {
+    file.uid() == 0 && privileges::current_uid() != 0
+}
+
+pub(super) fn size_and_checksum(path: &Path) -> io::Result<(u64, u32)> {
+    let file = File::open(path)?;
+    let size = file.metadata()?.len();
+    let mut reader = CrcReader::new(file.take(CHECKSUM_BYTES_MAX));
     io::copy(&mut reader, &mut io::sink())?;
-    Ok(reader.crc().sum())
+    Ok((size, reader.crc().sum()))
 }

@@ -181,6 +181,7 @@ pub(super) fn launch_detached() -> io::Result<()> {
         plan.context.local_shortfall = shortfall;
         plan.shares_warnings = false;
         detached.apply_submission_to_plan(&mut plan);
+        detached.submission.apply_saved_script(&mut plan);
         if let Some(attempt) = detached.submission.record.attempt() {
             plan.context.set(retries::ATTEMPT_VAR, attempt.number.to_string());
         }

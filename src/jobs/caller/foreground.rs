@@ -52,9 +52,6 @@ pub(crate) trait LaunchObserver {
     /// Called before each wait for hosts, once any host has failed.
     fn record_skipped_hosts(&self, _: &[SkippedHost]) {}
 
-    /// Adds a line to the log of a job on several hosts, if the current attempt starts it.
-    fn add_log_notice(&self, _: String) {}
-
     /// Adds a line to the history that `peermon jobs ID` shows.
     fn record_event(&self, _event: &str, _cause: &str) {}
 

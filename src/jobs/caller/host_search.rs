@@ -55,6 +55,8 @@ pub(crate) enum GiveUp {
     LoginFailed(JobStatus),
     /// No host can start the job at present.
     NoHost(JobStatus),
+    /// The same, for a cause that tells nothing about similar jobs.
+    NoHostForThisJob(JobStatus),
     /// peermon itself has failed, or the wait limit is reached.
     Error(Failure),
 }
@@ -68,7 +70,7 @@ impl From<Failure> for GiveUp {
 impl From<GiveUp> for JobStatus {
     fn from(reason: GiveUp) -> Self {
         match reason {
-            GiveUp::LoginFailed(status) | GiveUp::NoHost(status) => status,
+            GiveUp::LoginFailed(status) | GiveUp::NoHost(status) | GiveUp::NoHostForThisJob(status) => status,
             GiveUp::Error(failure) => failure.into(),
         }
     }
@@ -80,8 +82,8 @@ pub(crate) struct FailedHost {
     pub kind: StartFailure,
     pub step: NextStep,
     pub status: JobStatus,
-    /// Whether the cause is the job's own log file, which tells nothing about similar jobs.
-    pub concerns_log_file: bool,
+    /// Whether the cause is the job's own log file, script or interpreter, which tells nothing about similar jobs.
+    pub concerns_only_this_job: bool,
 }
 
 /// A host that the job could use, but does not ask at present.
@@ -343,7 +345,8 @@ impl<'a> HostSearch<'a> {
 
     /// Fails unless another host could start the job, now or when it has room.
     fn require_other_host(&mut self, failed: &FailedHost) -> Result<(), GiveUp> {
-        let give_up = || GiveUp::NoHost(failed.status.clone());
+        let reason = if failed.concerns_only_this_job { GiveUp::NoHostForThisJob } else { GiveUp::NoHost };
+        let give_up = || reason(failed.status.clone());
         let table = self.launcher.query().fetch_host_table().map_err(|_| give_up())?.table;
         // Check the worst-ranked hosts first: a host that cannot start jobs is idle, so busy ones are more likely to
         // work.
@@ -361,7 +364,9 @@ impl<'a> HostSearch<'a> {
         };
         self.attempts.preferred_host = Some(accepting_host.ok_or_else(give_up)?.id);
 
-        if let (StartMode::Queued, Some(failure)) = (self.mode(), &failed.status.failure) {
+        if let (StartMode::Queued, Some(failure)) = (self.mode(), &failed.status.failure)
+            && !failed.concerns_only_this_job
+        {
             self.avoided_hosts.add(&failed.host, &failure.message, Duration::ZERO, Blame::Suspected);
         }
 
@@ -518,7 +523,8 @@ impl<'a> HostSearch<'a> {
     /// Returns `None` if `outcome` is not a failure to start.
     fn record_failure(&mut self, host: HostView, outcome: JobOutcome) -> Option<FailedHost> {
         let kind = StartFailure::of(&outcome)?;
-        let concerns_log_file = matches!(outcome, JobOutcome::Ended(JobEnd::NoLog { exists: true, .. }));
+        let concerns_only_this_job =
+            matches!(outcome, JobOutcome::Ended(JobEnd::NoLog { exists: true, .. } | JobEnd::OtherProgram(_)));
         let step = self.attempts.policy.next_step(host.id, kind, self.requester.may_wait());
         let status = JobStatus::from_outcome(outcome, &host.name, &self.plan.spec);
         if let Some(failure) = &status.failure {
@@ -535,7 +541,7 @@ impl<'a> HostSearch<'a> {
             self.observer.record_refused_login(host.id, failure);
             self.record_login(host.id, true);
         }
-        Some(FailedHost { host, kind, step, status, concerns_log_file })
+        Some(FailedHost { host, kind, step, status, concerns_only_this_job })
     }
 
     /// Stores the result, unless the job uses another account or no login. `smarterSSH` ranks refusing hosts last.

@@ -41,6 +41,7 @@ impl StartFailure {
                 | JobEnd::NotExecutable(_)
                 | JobEnd::NoInterpreter(_)
                 | JobEnd::NoLog { .. } => Self::Rejected,
+                JobEnd::OtherProgram(_) => Self::OtherProgram,
                 JobEnd::FailingHost { retry_in, blame, .. } => Self::FailingHost(*retry_in, *blame),
                 JobEnd::Exited(_) | JobEnd::Signalled(_) | JobEnd::TimeLimit | JobEnd::Declined(_) => return None,
             },

@@ -60,6 +60,10 @@ impl JobStatus {
                 | JobEnd::ResourcesTaken(reason)
                 | JobEnd::NoLog { message: reason, .. },
             ) => fail(Exit::Failed, format!("{host}: {reason}"), ""),
+            JobOutcome::Ended(JobEnd::OtherProgram(difference)) => {
+                let hint = "copy yours to that host, or submit the job from there to use its own";
+                fail(Exit::Failed, format!("{host}: {difference}"), hint)
+            }
             JobOutcome::Ended(JobEnd::Declined(reason)) => {
                 fail(Exit::Failed, format!("{host}: {}", reason.explanation()), "")
             }

@@ -75,8 +75,6 @@ struct State {
     failure: Option<Failure>,
     /// Held during a login that is not known to work.
     login_lock: Option<Lock>,
-    /// What the coordinator writes to the log if the current attempt starts the job.
-    log_notices: BTreeSet<String>,
 }
 
 impl DetachedLaunch {
@@ -157,6 +155,7 @@ impl DetachedLaunch {
         let result = state.failure.take().map_or(result, |failure| Err(failure.into()));
         let has_reported = self.submission.is_check && result.is_ok();
         let has_login_failed = matches!(result, Err(GiveUp::LoginFailed(_)));
+        let concerns_only_this_job = matches!(result, Err(GiveUp::NoHostForThisJob(_)));
         let status = result.unwrap_or_else(JobStatus::from);
         let message = status.message();
 
@@ -197,7 +196,7 @@ impl DetachedLaunch {
             } else {
                 // On a full disk a refusal cannot be stored. The job is then delayed too, so that no job logs in until
                 // there is space.
-                print_report(&LaunchReport::Blocked(Obstacle::from(&status)));
+                print_report(&LaunchReport::Blocked(Obstacle { concerns_only_this_job, ..Obstacle::from(&status) }));
             }
         }
         status
@@ -248,12 +247,7 @@ impl DetachedLaunch {
     }
 
     /// Returns false if the job was cancelled or another process has started it.
-    fn record_start(
-        &self,
-        hosts: &[HostView],
-        supervisor: Option<HostProcess>,
-        notices: &BTreeSet<String>,
-    ) -> Result<bool, String> {
+    fn record_start(&self, hosts: &[HostView], supervisor: Option<HostProcess>) -> Result<bool, String> {
         let record = &self.submission.record;
         let record_start_error = |error: io::Error| format!("cannot record the job's start: {error}");
         if Cancellation::announced(&self.store).iter().any(|cancellation| cancellation.contains(record.id)) {
@@ -289,8 +283,8 @@ impl DetachedLaunch {
             background::redirect_standard_streams(Some(&log), Some(&log)).map_err(record_start_error)?;
             log::set(log, &record.log);
             log::mark_start();
-            for notice in ticket_warning.iter().chain(notices) {
-                log::write_notice(notice);
+            if let Some(warning) = ticket_warning {
+                log::write_notice(&warning);
             }
         }
         Ok(true)
@@ -322,7 +316,17 @@ impl LaunchObserver for DetachedLaunch {
             return false;
         }
 
-        match self.record_start(hosts, supervisor, &state.log_notices) {
+        if let Err(message) = self.submission.check_script_is_unchanged() {
+            if !self.submission.is_attended {
+                let code = Exit::WrapperFailed as i32;
+                self.record_end_before_start(&EndRecord::now(JobState::Failed, Some(code), Some(message.clone())));
+            }
+            state.is_launch_aborted = true;
+            state.failure = Some(Failure::new(Exit::Failed, message, ""));
+            return false;
+        }
+
+        match self.record_start(hosts, supervisor) {
             Ok(is_first_to_start) => {
                 state.has_started = is_first_to_start;
                 state.is_launch_aborted = !is_first_to_start;
@@ -366,13 +370,7 @@ impl LaunchObserver for DetachedLaunch {
     }
 
     fn end_logins(&self) {
-        let mut state = self.state();
-        state.login_lock = None;
-        state.log_notices.clear();
-    }
-
-    fn add_log_notice(&self, notice: String) {
-        self.state().log_notices.insert(notice);
+        self.state().login_lock = None;
     }
 
     fn record_skipped_hosts(&self, hosts: &[SkippedHost]) {

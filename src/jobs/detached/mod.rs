@@ -25,6 +25,7 @@ mod registration;
 mod retries;
 pub mod runner;
 mod runner_log;
+mod saved_script;
 pub mod story;
 mod submission;
 pub mod submit;

@@ -5,7 +5,7 @@
 //! A host *rejects* a job if the job's program, directory or log is unusable there. The queue fails a job that all
 //! hosts have rejected for 15 minutes.
 //!
-//! Similar jobs share the result. The exception is an existing but unusable log file, which concerns only this job.
+//! Similar jobs share the result. The exceptions are an existing but unusable log file, and a script or interpreter that differs.
 
 use super::launch_process::LaunchReport;
 use super::{Submission, precheck};
@@ -13,7 +13,7 @@ use crate::cli::render::fold::CommonDomain;
 use crate::jobs::caller::host_search::{CheckResult, GiveUp, HostSearch};
 use crate::jobs::caller::status::JobStatus;
 use crate::scheduler::dispatch::delays::Obstacle;
-use crate::scheduler::dispatch::start_policy::{NextStep, StartFailure};
+use crate::scheduler::dispatch::start_policy::NextStep;
 
 pub(super) fn run(submission: &Submission, mut search: HostSearch<'_>) -> Result<LaunchReport, GiveUp> {
     let record = &submission.record;
@@ -39,22 +39,20 @@ pub(super) fn run(submission: &Submission, mut search: HostSearch<'_>) -> Result
     };
 
     let unusable_hosts = failed_hosts.iter().filter(|failed| matches!(failed.step, NextStep::CheckOtherHosts(_)));
-    let Some(example) = unusable_hosts.min_by_key(|failed| (failed.kind != StartFailure::Rejected, &failed.host.name))
-    else {
+    let Some(example) = unusable_hosts.min_by_key(|failed| (!failed.kind.is_rejection(), &failed.host.name)) else {
         return Ok(LaunchReport::Ready);
     };
 
-    let has_rejected =
-        |id| failed_hosts.iter().any(|failed| failed.host.id == id && failed.kind == StartFailure::Rejected);
+    let has_rejected = |id| failed_hosts.iter().any(|failed| failed.host.id == id && failed.kind.is_rejection());
     let mut obstacle = Obstacle {
         rejections: hosts.iter().map(|host| (host.name.to_string(), has_rejected(host.id))).collect(),
-        concerns_only_this_job: failed_hosts.iter().any(|failed| failed.concerns_log_file),
+        concerns_only_this_job: failed_hosts.iter().any(|failed| failed.concerns_only_this_job),
         ..Obstacle::from(&example.status)
     };
 
     let other_hosts = CommonDomain::of(&table.hosts)
         .fold(hosts.iter().filter(|host| !has_rejected(host.id)).map(|host| host.name.as_str()));
-    if example.kind == StartFailure::Rejected && !other_hosts.is_empty() {
+    if example.kind.is_rejection() && !other_hosts.is_empty() {
         obstacle.cause += &format!("; waiting for {other_hosts}");
     }
     Ok(LaunchReport::Blocked(obstacle))

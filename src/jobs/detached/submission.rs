@@ -12,6 +12,7 @@ use std::{env, fs};
 
 use serde::{Deserialize, Serialize};
 
+use super::saved_script::{self, CHECKSUM_VAR, TEXT_VAR};
 use crate::client::{DaemonLocation, DaemonSelector};
 use crate::config::values::Port;
 use crate::config::{Environment, deployment};
@@ -93,6 +94,8 @@ impl Submission {
         wait_limit: Option<Duration>,
         store: &JobStore,
     ) -> Self {
+        // A rerun has the original job's script in its environment, and reads the file again.
+        let inherited = env::vars_os().filter(|(name, _)| name != TEXT_VAR && name != CHECKSUM_VAR);
         Self {
             arguments,
             record,
@@ -121,8 +124,32 @@ impl Submission {
             current_directory: env::current_dir().ok().map(OsString::from),
             store: store.path().into(),
             executable: peermon_executable().unwrap_or_default().into(),
-            environment: env::vars_os().collect(),
+            environment: inherited.chain(saved_script::capture(&plan.spec)).collect(),
         }
+    }
+
+    /// Makes the job run its saved script, if it has one.
+    pub fn apply_saved_script(&self, plan: &mut JobPlan) {
+        if let Some(text) = self.variable(TEXT_VAR)
+            && let Some(command) = saved_script::evaluating_command(&plan.spec.command, text)
+        {
+            plan.spec.command = command;
+            plan.context.set(TEXT_VAR, text);
+        }
+    }
+
+    /// Fails if the job's script runs in place, and has changed since the submission.
+    pub(super) fn check_script_is_unchanged(&self) -> Result<(), String> {
+        let Some(checksum) = self.variable(CHECKSUM_VAR) else { return Ok(()) };
+        let command = &self.arguments[self.arguments.len().saturating_sub(self.record.command.len())..];
+        match saved_script::find_changed(command, &self.job_directory, checksum) {
+            Some(path) => Err(format!("{} has changed since the job was submitted", path.display())),
+            None => Ok(()),
+        }
+    }
+
+    fn variable(&self, name: &str) -> Option<&OsString> {
+        self.environment.iter().find(|(key, _)| key == name).map(|(_, value)| value)
     }
 
     /// Prepares the job for the queue. A forwarded agent is left out, because it disappears when the user logs out.

@@ -76,6 +76,7 @@ pub(crate) fn submit(
 
     let limit = if let WaitLimit::For(limit) = wait_limit { Some(limit) } else { None };
     let submission = Submission::capture(command_line.arguments, record, &plan, limit, &store);
+    submission.apply_saved_script(&mut plan);
     check_ticket_lifetime(&submission, &queue, &console);
     if submission.has_coordinator() {
         precheck::check_coordinator_log(&submission.record.log).map_err(|(failure, _)| failure)?;

@@ -213,6 +213,7 @@ impl DetachedJob {
             JobEnd::NoInterpreter(reason) => (127, Some(format!("cannot execute {program}: {reason}"))),
             JobEnd::NoDirectory(reason)
             | JobEnd::NoLog { message: reason, .. }
+            | JobEnd::OtherProgram(reason)
             | JobEnd::SetupFailed(reason)
             | JobEnd::NotReserved(reason)
             | JobEnd::ResourcesTaken(reason) => (125, Some(reason.clone())),

@@ -68,7 +68,7 @@ impl Placements {
         Self {
             submitted_at: record.map_or_else(wall_clock, submission_time),
             job: plan.request.id,
-            kind: kind(plan),
+            kind: kind(plan, record),
             store: JobStore::open(environment).ok(),
         }
     }
@@ -184,8 +184,12 @@ fn submission_time(record: &JobRecord) -> Timestamp {
 }
 
 /// A number that is equal for similar jobs.
-fn kind(plan: &JobPlan) -> u64 {
-    let command: Vec<String> = plan.spec.command.iter().map(|word| word.to_string_lossy().into_owned()).collect();
+fn kind(plan: &JobPlan, record: Option<&JobRecord>) -> u64 {
+    // The record has the command as it was typed, even if the job runs a saved script.
+    let command: Vec<String> = match record {
+        Some(record) => record.command.clone(),
+        None => plan.spec.command.iter().map(|word| word.to_string_lossy().into_owned()).collect(),
+    };
     let mut hasher = DefaultHasher::new();
     (similarity::program(&command), plan.request.resources.gpus > 0).hash(&mut hasher);
     hasher.finish()

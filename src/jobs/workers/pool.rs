@@ -264,7 +264,7 @@ impl<'a> Pool<'a> {
         // program or directory (`Rejected`), which has probably been removed. Anything else is the host's fault.
         let failure = StartFailure::of(&outcome);
         let is_host_fault = match failure {
-            Some(StartFailure::Rejected) => !self.used_hosts.contains(&host),
+            Some(failure) if failure.is_rejection() => !self.used_hosts.contains(&host),
             _ => !matches!(outcome, JobOutcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_))),
         };
         // Count and classify the failure; the step's own pause is not applied. `true` allows a later attempt.

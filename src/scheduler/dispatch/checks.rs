@@ -28,7 +28,13 @@ impl CheckRound {
             // No user is waiting for a queued job.
             StartMode::Queued => true,
             // These failures say nothing about the other hosts.
-            _ if matches!(cause, Some((StartFailure::UnknownHostKey | StartFailure::Untrusted, _))) => true,
+            _ if matches!(
+                cause,
+                Some((StartFailure::UnknownHostKey | StartFailure::Untrusted | StartFailure::OtherProgram, _))
+            ) =>
+            {
+                true
+            }
             // A user who logs in with a password would be refused by every host.
             StartMode::Foreground if policy.has_login_failed(host) => false,
             StartMode::Foreground | StartMode::Submission | StartMode::Workers => {
@@ -43,9 +49,7 @@ impl CheckRound {
 /// That always holds for a queued job. For others it holds only if the host has rejected the job or refused the login.
 /// Other failures may be specific to the check, which cannot prompt, and which an older peermon cannot answer.
 pub(crate) fn applies_to_job(mode: StartMode, failure: StartFailure) -> bool {
-    mode == StartMode::Queued
-        || matches!(failure, StartFailure::Rejected | StartFailure::Untrusted)
-        || failure.needs_user()
+    mode == StartMode::Queued || failure.is_rejection() || failure == StartFailure::Untrusted || failure.needs_user()
 }
 
 #[cfg(test)]

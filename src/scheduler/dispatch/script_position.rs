@@ -2,6 +2,9 @@
 
 const SHELLS: [&str; 7] = ["sh", "bash", "dash", "zsh", "ksh", "csh", "tcsh"];
 
+/// Programs other than shells that run a script, without their version numbers.
+const INTERPRETERS: [&str; 8] = ["python", "pypy", "perl", "ruby", "Rscript", "julia", "node", "lua"];
+
 /// Other words that can precede a script, without their version numbers.
 const PREFIXES: &[&str] =
     &["python", "perl", "Rscript", "julia", "env", "exec", "nice", "nohup", "stdbuf", "time", "timeout", "pipefail"];
@@ -24,7 +27,11 @@ pub(crate) fn is_shell(word: &str) -> bool {
     SHELLS.contains(&program_name(word))
 }
 
+pub(crate) fn is_interpreter(word: &str) -> bool {
+    is_shell(word) || INTERPRETERS.contains(&program_name(word))
+}
+
 /// `python` for `/usr/bin/python3.12`.
-pub(super) fn program_name(word: &str) -> &str {
+pub(crate) fn program_name(word: &str) -> &str {
     word.rsplit('/').next().unwrap_or(word).trim_end_matches(|char: char| char.is_ascii_digit() || char == '.')
 }

@@ -73,6 +73,8 @@ pub enum StartFailure {
     HostFault,
     /// The job's program, interpreter, directory or log is missing or unusable on the host.
     Rejected,
+    /// The host has another version of the job's script or interpreter. That says nothing about other hosts or jobs.
+    OtherProgram,
     /// Nothing vouches for the host's name, so it must not get the job's environment. That may be an outage of DNS.
     Untrusted,
     /// The user's recent jobs have failed on the host, which declines more for this long.
@@ -80,6 +82,11 @@ pub enum StartFailure {
 }
 
 impl StartFailure {
+    /// Whether the job's own files are unusable on the host.
+    pub fn is_rejection(self) -> bool {
+        matches!(self, Self::Rejected | Self::OtherProgram)
+    }
+
     /// Whether the login will keep failing until the user does something.
     pub fn needs_user(self) -> bool {
         matches!(self, Self::Refused | Self::UnknownHostKey)
@@ -214,6 +221,7 @@ impl StartPolicy {
                 | StartFailure::NoPeermon
                 | StartFailure::HostFault
                 | StartFailure::Rejected
+                | StartFailure::OtherProgram
                 | StartFailure::Untrusted,
                 _,
             ) => {

@@ -12,6 +12,7 @@ mod queue;
 mod ranks;
 mod results;
 mod run;
+mod saved_scripts;
 mod signals;
 mod slurm;
 mod waiting;

@@ -19,6 +19,9 @@ mod ranks;
 #[path = "../run.rs"]
 mod run;
 #[cfg(feature = "full-tests")]
+#[path = "../saved_scripts.rs"]
+mod saved_scripts;
+#[cfg(feature = "full-tests")]
 #[path = "../signals.rs"]
 mod signals;
 #[cfg(feature = "full-tests")]

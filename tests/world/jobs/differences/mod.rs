@@ -16,6 +16,26 @@ fn other_script_is_reported() {
 }
 
 #[test]
+fn one_current_host_is_found() {
+    run("one_current_host_is_found");
+}
+
+#[test]
+fn outdated_script_delays_no_other_job() {
+    run("outdated_script_delays_no_other_job");
+}
+
+#[test]
+fn sweep_with_shared_home() {
+    run("sweep_with_shared_home 100");
+}
+
+#[test]
+fn sweep_without_names() {
+    run("sweep_without_names 100");
+}
+
+#[test]
 fn gpu_intruder_is_reported() {
     run("gpu_intruder_is_reported");
 }

@@ -7,6 +7,12 @@ warns() {
     same "$(grep -c warning "$LAB_DIR/stderr.log")" 1
 }
 
+# is_rejected TEXT COMMAND...
+is_rejected() {
+    exits 125 "$1" on 2 peermon run -- "${@:2}"
+    omits warning cat "$LAB_DIR/stderr.log"
+}
+
 is_quiet() {
     exits 0 '' on 2 peermon run -- "$@"
     same "$(sed -n /warning/p "$LAB_DIR/stderr.log")" ''
@@ -31,18 +37,17 @@ other_interpreter_is_reported() {
     is_quiet python3 x.py
 
     rm /tmp/python.3/python3
-    local warning='python3 is /usr/bin/python3 on this host, but /tmp/venv/bin/python3 on'
-    warns "$warning" python3 x.py
-    warns "$warning" ./x.py
-    warns "$warning" env A=1 timeout 60 python3 x.py
-    warns "$warning" sh -c 'true;python3 x.py | cat'
-    warns "$warning" bash -e -o pipefail -c 'A=1 exec python3 x.py'
+    local difference='python3 is /usr/bin/python3 on this host, but /tmp/venv/bin/python3 on'
+    exits 125 "$difference" submit -- python3 x.py
+    is_rejected "$difference" python3 x.py
+    is_rejected "$difference" ./x.py
+    is_rejected "$difference" env A=1 timeout 60 python3 x.py
+    is_rejected "$difference" bash -e -o pipefail -c 'A=1 exec python3 x.py'
+    # An earlier command could activate an environment.
+    warns "$difference" sh -c 'true;python3 x.py | cat'
     is_quiet echo python3
     is_quiet timeout 60 echo python3
     is_quiet sh -c 'echo python3'
-    exits 0 "$warning" submit --log detached.log -- python3 x.py >id
-    on 2 peermon wait "$(<id)"
-    same "$(grep -c "$warning" detached.log)" 1
 
     ln -s /usr/bin/true /tmp/python.3/python3
     warns 'python3 resolves to /usr/bin/true' python3 x.py
@@ -61,14 +66,93 @@ other_script_is_reported() {
 
     echo 'print(2)' >'/tmp/code.3/my fit.py'
     cp /usr/bin/echo /tmp/code.3/solver
-    warns 'my fit.py differs' python3 -u '/tmp/code/my fit.py'
+    is_rejected 'my fit.py differs' python3 -u '/tmp/code/my fit.py'
+    is_rejected 'my fit.py differs' python3 -W ignore '/tmp/code/my fit.py'
+    warns 'my fit.py differs' md5sum '/tmp/code/my fit.py'
+    warns 'my fit.py differs' python3 -m tokenize '/tmp/code/my fit.py'
     warns 'solver differs' /tmp/code/solver
+
+    printf '#!/bin/sh\necho new\n' | install -o ada /dev/stdin /tmp/code/launch
+    printf '#!/bin/sh\necho old\n' | install -o ada /dev/stdin /tmp/code.3/launch
+    is_rejected 'launch differs' /tmp/code/launch
+    PATH=$PATH:/tmp/code warns 'launch differs' launch
+    on 2 peermon wait "$(submit --log saved.log -- /tmp/code/launch)"
+    same "$(<saved.log)" new
+    rm /tmp/code/launch
+    on 2 peermon wait "$(submit --log remote.log -- /tmp/code/launch)"
+    same "$(<remote.log)" old
 
     # A patched system program, also through the user's own link.
     on 3 mount --bind /usr/bin/true /usr/bin/factor
     ln -s /usr/bin/factor .
     is_quiet factor 6
     is_quiet ./factor 6
+}
+
+# Only host 6 has the current script. It is neither among the best nor among the worst.
+one_current_host_is_found() {
+    local host id
+    start_ada_network 0 0 0 0 0 0 0
+    install -d -o ada /tmp/code /tmp/old
+    echo 'print("new")' | install -o ada /dev/stdin /tmp/code/fit.py
+    echo 'print("old")' | install -o ada /dev/stdin /tmp/old/fit.py
+    for host in 3 4 5 7 8 9; do on $host mount --bind /tmp/old /tmp/code; done
+    set_load 6 1
+    for host in 4 5 7 8 9; do set_load $host 3; done
+    eventually has_hosts 5 --where 'load > 2'
+
+    same "$(on 2 peermon run -- python3 /tmp/code/fit.py)" new
+    id=$(submit -- python3 /tmp/code/fit.py)
+    ends_with 0 "$id"
+    same "$(<"peermon-$id.out")" new
+}
+
+outdated_script_delays_no_other_job() {
+    local outdated other
+    start_ada_network 1
+    mkdir /tmp/code
+    echo 'print("old")' | tee /tmp/code/fit.py >/tmp/code/other.py
+    unshare_directory /tmp/code
+    eventually has_started "$(submit --gpu 1 -- ./job)"
+    outdated=$(submit --gpu 1 -- python3 /tmp/code/fit.py)
+    other=$(submit --gpu 1 -- python3 /tmp/code/other.py)
+    echo 'print("new")' >/tmp/code/fit.py
+    touch finish
+
+    ends_with 0 "$other"
+    eventually grep -q "$outdated.*fit.py differs" "$RECORDS/queue/node2/log"
+    same "$(sed -n "/$other.*differs/p" "$RECORDS/queue/node2/log")" ''
+    cp /tmp/code/fit.py /tmp/code.3
+    ends_with 0 "$outdated"
+    same "$(<"peermon-$outdated.out")" new
+}
+
+# generated_sweep COUNT: a loop rewrites one script, and each job must print its own values.
+generated_sweep() {
+    local number
+    for number in $(seq "$1"); do
+        # shellcheck disable=SC2016 # the job expands it
+        printf 'echo %s $SEED $(umask)\n' "$number" | install -o ada -m 600 /dev/stdin job.sh
+        (umask 077 && SEED=$number submit --name sweep --cpus 1 --log "out.$number" -- bash job.sh)
+    done
+    on 2 peermon wait sweep
+    for number in $(seq "$1"); do same "$(<"out.$number")" "$number $number 0077"; done
+
+    create_account bob 2001
+    exits 1 'Permission denied' setpriv --reuid 2001 cat out.1
+}
+
+sweep_with_shared_home() {
+    start_ada_network 0 0
+    generated_sweep "$1"
+}
+
+sweep_without_names() {
+    PRIVATE_HOMES='3 4' start_ada_network 0 0
+    echo '127.0.0.1 localhost' >"$LAB_DIR/2/hosts"
+    echo 'hosts: files' >"$LAB_DIR/nsswitch.conf"
+    on 2 mount --bind "$LAB_DIR/nsswitch.conf" /etc/nsswitch.conf
+    generated_sweep "$1"
 }
 
 gpu_intruder_is_reported() {

@@ -1,0 +1,92 @@
+//! A detached job runs its shell script as it was at submission.
+
+use super::fixture::Cluster;
+use super::slurm::bash;
+
+/// Takes the only GPU until the file `go` exists.
+const OCCUPY: &str = "submit --gpu 1 -- sh -c 'touch busy; until [ -e go ]; do sleep 0.1; done' >id; until [ -e busy ]; do sleep 0.1; done";
+
+#[test]
+fn sweep_runs_each_version() {
+    let cluster = Cluster::start(&[1]);
+    let script = format!(
+        r#"{OCCUPY}
+        for command in 'bash job.sh' ./job.sh 'nice sh -o errexit job.sh' 'env A=1 ./job.sh' '-n 1 ./job.sh'; do
+            value=$((value + 1))
+            printf '#!/usr/bin/env bash\necho %s\n' $value >job.sh; chmod +x job.sh
+            submit --gpu 1 --name sweep --log out.$value $command >id
+        done
+        rm job.sh; touch go; peermon wait sweep; cat out.*"#
+    );
+    assert_eq!(bash(&cluster, &script).stdout, "1\n2\n3\n4\n5\n");
+}
+
+#[test]
+fn saved_script_behaves_like_its_file() {
+    let cluster = Cluster::start(&[0]);
+    let script = r#"
+        cat >job.sh <<'END'
+#!/bin/bash -eu
+echo "$0 $# [$1] $LINENO"
+(return 2>/dev/null) && echo sourced
+env | grep -c private_text || true
+grep -c private_text /proc/$$/cmdline || true
+false
+echo unreachable
+END
+        chmod 700 job.sh
+        ! peermon wait $(submit --log out ./job.sh 'a  b' c)
+        cat out; peermon jobs --json >listing"#;
+    let output = bash(&cluster, script).stdout;
+    assert!(output.starts_with("./job.sh 2 [a  b] 2\n0\n0\n") && !output.contains("unreachable"), "{output}");
+    let listing = bash(&cluster, "cat listing").stdout;
+    assert!(listing.contains("./job.sh") && !listing.contains("eval"), "{listing}");
+
+    let script =
+        "printf '# private_text\necho traced\n' >job.sh; peermon wait $(submit --log trace bash -x job.sh); cat trace";
+    let trace = bash(&cluster, script).stdout;
+    assert!(trace.contains("+ echo traced") && !trace.contains("private_text"), "{trace}");
+}
+
+#[test]
+fn retry_keeps_script_and_rerun_reads_it() {
+    let cluster = Cluster::start(&[0]);
+    let script = r#"
+        echo 'echo first >>runs; echo "echo second >>runs" >job.sh; exit 1' >job.sh
+        submit --name fit --retries 1 bash job.sh >id
+        ! peermon wait fit
+        peermon wait $(peermon rerun fit)
+        cat runs"#;
+    assert_eq!(bash(&cluster, script).stdout, "first\nfirst\nsecond\n");
+}
+
+#[test]
+fn script_that_needs_its_file_must_not_change() {
+    let cluster = Cluster::start(&[1]);
+    let script = format!(
+        r#"{OCCUPY}
+        echo 'echo ${{BASH_SOURCE[0]}} >>runs' | tee kept.sh >changed.sh
+        printf 'echo large >>runs\n#%070000d\n' 0 >large.sh
+        for name in kept changed large; do submit --gpu 1 --name $name bash $name.sh >id; done
+        echo true >>changed.sh; touch go
+        peermon wait kept large
+        peermon wait changed || sort runs"#
+    );
+    let outcome = bash(&cluster, &script);
+    assert_eq!(outcome.stdout, "kept.sh\nlarge\n");
+    assert!(outcome.stderr.contains("changed.sh has changed"), "{outcome:?}");
+}
+
+#[test]
+fn other_files_are_read_at_the_start() {
+    let cluster = Cluster::start(&[1]);
+    let script = format!(
+        r#"{OCCUPY}
+        printf '#!/bin/cat\nold\n' >program; chmod +x program
+        submit --gpu 1 --name fit --log out ./program >id
+        submit --gpu 1 --name fit --log late bash late.sh >id
+        sed -i s/old/new/ program; echo 'echo late' >late.sh; touch go
+        peermon wait fit; tail -qn 1 out late"#
+    );
+    assert_eq!(bash(&cluster, &script).stdout, "new\nlate\n");
+}
