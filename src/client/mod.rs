@@ -111,11 +111,6 @@ impl ClientError {
         let Self::Refused(reason) = self else { return None };
         Some(Refusal::classify(reason))
     }
-
-    /// Whether the daemon does not know the request type.
-    pub(crate) fn is_unsupported_request(&self) -> bool {
-        self.refusal() == Some(Refusal::UnsupportedRequest)
-    }
 }
 
 impl Client {
