@@ -172,7 +172,10 @@ fn user_install_stays_open_only_with_settings() {
     machine.install("--user --open");
     // Early releases did not record that choice.
     machine.stdout_of("sed -i /^require_key/d ~/.config/peermon/peermon.toml");
-    check_contains(&machine.install_with("", "--user").stderr, &["require_key = false was written"]);
+    check_contains(
+        &machine.install_with("PEERMON_BINARY=/mnt/peermon", "--user").stderr,
+        &["require_key = false was written"],
+    );
     check_contains(&machine.peermon("query --status --json"), &[r#""keyed":false"#]);
 
     machine.stdout_of("rm -r ~/.config/peermon");
@@ -332,6 +335,30 @@ fn fish_hint_loads_completions() {
 
     machine.stdout_of(&format!("echo '{line}' >>/etc/fish/config.fish"));
     check_contains(&machine.stdout_of(r#"fish -c 'complete -C "peermon que"'"#), &["query"]);
+}
+
+#[test]
+fn member_of_another_network_joins_or_fails() {
+    let Some(machine) = Machine::new("ada") else { return };
+    machine.install("--user");
+    let start = |home: &str, options: &str| {
+        machine.stdout_of(&format!("{home} /mnt/peermon daemon --user --detach --no-discovery {options}"))
+    };
+    machine.stdout_of("echo 127.0.0.1:1288 >/mnt/seeds");
+    start("", "--name peer -p 1300 -l 1982 -f /mnt/seeds");
+    start("HOME=/mnt/other", "--name stranger -p 1310 -l 1983");
+    let join =
+        |port: u16| machine.install_with("PEERMON_BINARY=/mnt/peermon", &format!("--user --join 127.0.0.1:{port}"));
+
+    // A peer, the same peer again, this host, and a host that is off.
+    for (port, is_warned) in [(1300, false), (1300, false), (1288, false), (1320, true)] {
+        let outcome = join(port);
+        assert_eq!((outcome.code, outcome.stderr.contains("no response yet")), (Some(0), is_warned), "{outcome:?}");
+    }
+
+    let outcome = join(1310);
+    assert_eq!(outcome.code, Some(1), "{outcome:?}");
+    check_contains(&outcome.stderr, &["has not joined 127.0.0.1:1310", "--replace 127.0.0.1:1310"]);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 pub mod args;
 mod network;
+mod seeds;
 mod trial;
 
 use std::collections::BTreeSet;
@@ -10,8 +11,6 @@ use std::fs;
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::thread;
-use std::time::{Duration, Instant};
 
 use clap::Parser;
 use nix::unistd::gethostname;
@@ -21,16 +20,13 @@ use super::daemon::settings_failure;
 use super::query;
 use super::settings::args::SettingsFileArgs;
 use super::settings::{SettingsFile, failure_from_write_error};
-use crate::admin::deploy::invitation::client::is_inviting;
 use crate::admin::deploy::ports::Ports;
 use crate::cli::console::Console;
-use crate::cli::daemon_commands;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_table::is_loopback_only_host;
 use crate::client::{Client, DaemonSelector, HostTable};
 use crate::config::client::DaemonPortOrSocket;
 use crate::config::paths::{DaemonScope, SYSTEM_RUNTIME_DIR, socket_path};
-use crate::config::seeds::HostAddress;
 use crate::config::values::Port;
 use crate::config::{DaemonConfigSources, DaemonSettings, Environment, FileSettings, deployment};
 use crate::model::parse::text::content_lines;
@@ -39,10 +35,6 @@ use crate::os::net::{listeners, udp};
 use crate::os::process::{privileges, processes};
 use crate::os::{logind, shell};
 use args::SetupStep;
-
-/// Peers are normally discovered within a second or two.
-const PEER_DISCOVERY_TIMEOUT: Duration = Duration::from_secs(6);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) fn run(step: &SetupStep, console: &Console) -> Result<Exit, Failure> {
     match step {
@@ -193,19 +185,9 @@ fn print_next_steps(daemon_scope: DaemonScope, seeds: &[String], console: &Conso
     let settings = source.read().map_err(settings_failure)?;
     let daemon = DaemonSelector::resolve(DaemonPortOrSocket::default(), &environment, &FileSettings::default().client)
         .unwrap_or_default();
-    let fetch_table = || Client::connect(&daemon, &environment).and_then(|mut client| client.hosts()).ok();
-
-    let started = Instant::now();
-    let mut latest_table = fetch_table();
-    while !seeds.is_empty() && latest_table.as_ref().is_none_or(|table| table.hosts.len() < 2) {
-        if started.elapsed() > PEER_DISCOVERY_TIMEOUT {
-            console.print_stderr(&no_response_message(seeds, settings.port, daemon_scope));
-            reject_unused_invitation(&seeds[0], daemon_scope)?;
-            break;
-        }
-        thread::sleep(POLL_INTERVAL);
-        latest_table = fetch_table();
-    }
+    let connect = || Client::connect(&daemon, &environment);
+    seeds::wait_until_joined(seeds, &settings, connect, console)?;
+    let latest_table = connect().and_then(|mut client| client.hosts()).ok();
 
     // --all includes hosts without metrics yet. A failed query, for example without a network, does not fail the
     // installation.
@@ -226,32 +208,6 @@ fn print_next_steps(daemon_scope: DaemonScope, seeds: &[String], console: &Conso
     };
     console.print(&steps)?;
     Ok(Exit::Success)
-}
-
-/// Fails if `seed`, which has not answered the new daemon, is running `peermon invite`. That host is up and probably
-/// has another key, so waiting would not help.
-fn reject_unused_invitation(seed: &str, scope: DaemonScope) -> Result<(), Failure> {
-    if !HostAddress::parse(seed, Port::GOSSIP).is_ok_and(|address| is_inviting(&address)) {
-        return Ok(());
-    }
-
-    let join = match scope {
-        DaemonScope::System => shell::peermon_as_root("join"),
-        DaemonScope::User => format!("{} join --user", shell::quote_path(&install_prefix().join("bin/peermon"))),
-    };
-    let message = format!("peermon is installed, but has not joined {seed}, which has an invitation waiting");
-    let hint = format!("if this host has a different key, run: {join} --replace {}", shell::quote(seed));
-    Err(Failure::new(Exit::Failed, message, hint))
-}
-
-fn no_response_message(seeds: &[String], port: Port, scope: DaemonScope) -> String {
-    let steps = daemon_commands::share_key(scope, "that host", &seeds[0], "this one");
-    format!(
-        "warning: no response yet from {}; the daemon will keep trying\nhint: check that its daemon is running and that \
-         firewalls allow UDP ports {port} and {}; if it has a different key, {steps}\n",
-        seeds.join(" "),
-        port.next_port()
-    )
 }
 
 /// The advertised address, bracketed if IPv6, or the host name if that address is loopback.

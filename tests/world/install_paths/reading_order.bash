@@ -349,22 +349,20 @@ join_without_sudo_names_system_daemon() {
     exits 4 'peermon query'
     shows "'sudo [/a-z]*peermon join HOST' here"
 
-    exits 0 "peermon join node1 <<<$(invitation_code)"
-    shows 'no private daemon'
-    join=$(printed 'new invitation and run: ')
-    exits 2 "$(printed 'start it with: ')"
-    lacks 'host.collector'
+    exits 2 'peermon join node1 </dev/null'
+    lacks 'Enter the code'
+    join=$(printed "for the system's, run: ")
     type_line "$join # asks for the code"
     check_name
 
-    # A daemon that has joined is left alone, even while it has no peers.
+    # Another port means another network, even while the system daemon has no peers.
     host=node1 start_invitation 'peermon invite --listen 1400'
     exits 0 'sudo service peermon stop'
     run_on node3 nft 'add table ip lab; add chain ip lab in { type filter hook input priority 0; }; add rule ip lab in udp dport 1288-1289 drop'
     exits 0 'sudo service peermon start'
     eventually has_hosts 1
-    exits 0 "rm -r ~/.config/peermon; peermon join node1:1400 <<<$(invitation_code)"
-    lacks 'has not joined'
+    exits 0 "peermon join node1:1400 <<<$(invitation_code)"
+    shows 'no private daemon'
 }
 
 right_key_needs_no_code() {

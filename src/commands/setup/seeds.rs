@@ -1,0 +1,102 @@
+//! Checks that a newly installed daemon has joined the hosts that `--join` names.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::install_prefix;
+use crate::admin::deploy::invitation::client::{is_inviting, resolve};
+use crate::cli::console::Console;
+use crate::cli::daemon_commands;
+use crate::cli::exit::{Exit, Failure};
+use crate::client::{Client, ClientError};
+use crate::cluster::session::RejectReason;
+use crate::config::DaemonSettings;
+use crate::config::paths::DaemonScope;
+use crate::config::seeds::HostAddress;
+use crate::model::{RejectCount, SeedState};
+use crate::os::shell;
+
+/// Peers are normally discovered within a second or two.
+const PEER_DISCOVERY_TIMEOUT: Duration = Duration::from_secs(6);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Waits until one of `seeds` answers. Fails if one is up with another key, and only warns if they may be off.
+pub(super) fn wait_until_joined(
+    seeds: &[String],
+    settings: &DaemonSettings,
+    connect: impl Fn() -> Result<Client, ClientError>,
+    console: &Console,
+) -> Result<(), Failure> {
+    let addresses: Vec<HostAddress> =
+        seeds.iter().filter_map(|seed| HostAddress::parse(seed, settings.port).ok()).collect();
+    let unknown_key_count = || {
+        let rejects = connect().and_then(|mut client| client.status()).ok()?.rejects;
+        rejects.into_iter().find(|reject| reject.reason == RejectReason::UnknownKey.as_str())
+    };
+    let count_before = unknown_key_count();
+
+    let started = Instant::now();
+    while started.elapsed() < PEER_DISCOVERY_TIMEOUT {
+        if addresses.is_empty() || connect().and_then(|mut client| has_joined(&mut client, &addresses)).unwrap_or(false)
+        {
+            return Ok(());
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+
+    // The daemon counts a seed's refusal as a datagram with an unknown key. An inviting host is up too.
+    let new_count = unknown_key_count().filter(|count| Some(count) != count_before.as_ref());
+    let refusing_seed = addresses.iter().find(|seed| new_count.as_ref().is_some_and(|count| is_sender(seed, count)));
+    if let Some(seed) = refusing_seed.or(addresses.first().filter(|seed| is_inviting(seed))) {
+        return Err(other_key_failure(seed, settings));
+    }
+    console.print_stderr(&no_response_message(seeds, settings));
+    Ok(())
+}
+
+/// Whether the daemon has a peer and one of `seeds` answers, or all of them are this host. A peer alone proves nothing,
+/// because this host may belong to another network.
+fn has_joined(client: &mut Client, seeds: &[HostAddress]) -> Result<bool, ClientError> {
+    let findings = client.checkup()?.seeds;
+    // An invitation may have saved the seed under another spelling. It then counts as not asked.
+    let state_of = |seed: &HostAddress| {
+        let finding = findings.iter().find(|finding| finding.machine == seed.to_string());
+        finding.map_or(SeedState::NotAsked, |finding| finding.state)
+    };
+    let states: Vec<SeedState> = seeds.iter().map(state_of).collect();
+
+    if states.iter().all(|state| *state == SeedState::Own) {
+        return Ok(true);
+    }
+    let may_be_peer = states.iter().any(|state| matches!(state, SeedState::Answers | SeedState::NotAsked));
+    Ok(may_be_peer && client.hosts()?.hosts.len() > 1)
+}
+
+fn is_sender(seed: &HostAddress, count: &RejectCount) -> bool {
+    resolve(seed).is_ok_and(|addresses| addresses.iter().any(|address| Some(address.ip()) == count.last_sender))
+}
+
+fn other_key_failure(seed: &HostAddress, settings: &DaemonSettings) -> Failure {
+    let join = match settings.scope {
+        DaemonScope::System => shell::peermon_as_root("join"),
+        DaemonScope::User => format!("{} join --user", shell::quote_path(&install_prefix().join("bin/peermon"))),
+    };
+    let message = format!("peermon is installed, but has not joined {seed}, which is up but seems to have another key");
+    let hint = format!(
+        "remove it from {} to stay in this network; to move, start peermon invite there, and here run: {join} --replace {}",
+        shell::quote_path(settings.seeds.path()),
+        shell::quote(&seed.to_string())
+    );
+    Failure::new(Exit::Failed, message, hint)
+}
+
+fn no_response_message(seeds: &[String], settings: &DaemonSettings) -> String {
+    let steps = daemon_commands::share_key(settings.scope, "that host", &seeds[0], "this one");
+    format!(
+        "warning: no response yet from {}; the daemon will keep trying\nhint: check that its daemon is running and that \
+         firewalls allow UDP ports {} and {}; if it has a different key, {steps}\n",
+        seeds.join(" "),
+        settings.port,
+        settings.port.next_port()
+    )
+}
