@@ -320,10 +320,23 @@ fn machine_with_deb(setup_script: &str) -> Option<Machine> {
 #[test]
 fn deb_upgrade_keeps_network_open() {
     let Some(machine) = machine_with_deb("") else { return };
-    machine.stdout_of("rm /etc/peermon/gossip.key");
+    // Earlier releases ran without a key, and without that setting.
+    machine.stdout_of("cd /etc/peermon && rm gossip.key && peermon settings set gossip.require_key false 2>&1");
+    machine.stdout_of("peermon daemon --detach 2>&1 && sed -i /^require_key/d /etc/peermon/peermon.toml");
+
+    let output = machine.stdout_of("dpkg --no-triggers --install /mnt/peermon.deb 2>&1");
+    assert!(output.contains("require_key = false was written"), "{output}");
+    assert!(!machine.path("/etc/peermon/gossip.key").exists());
+    assert_eq!(machine.stdout_of("peermon settings get gossip.require_key"), "false\n");
+}
+
+#[test]
+fn deb_reinstallation_replaces_deleted_key() {
+    let Some(machine) = machine_with_deb("") else { return };
+    machine.stdout_of("dpkg --no-triggers --remove peermon 2>&1 && rm -r /etc/peermon");
 
     machine.stdout_of("dpkg --no-triggers --install /mnt/peermon.deb 2>&1");
-    assert!(!machine.path("/etc/peermon/gossip.key").exists());
+    assert_eq!(machine.stdout_of("stat -c %U:%G:%a /etc/peermon/gossip.key"), "root:peermon:640\n");
 }
 
 #[test]
