@@ -417,6 +417,7 @@ impl CoreThread {
         feed.send(HistorySample {
             silence: summary.last_heard.unwrap_or_default(),
             is_isolated: summary.isolated || self.address_tracker.no_address_reason().is_some(),
+            since_long_stall: summary.since_long_stall,
             oom_kills: feed.oom_kills.count,
             taken_at: now,
             local_id: self.transport.membership.node().id(),

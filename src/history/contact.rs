@@ -33,6 +33,8 @@ pub(super) struct ContactTracker {
     pub peer_count: usize,
     /// No failure is recorded before this step.
     pub trusted_from_step: u64,
+    /// Whether this process has stalled since the previous step.
+    pub has_stalled: bool,
 }
 
 impl ContactTracker {
@@ -51,6 +53,9 @@ impl ContactTracker {
         }
         if self.contact_with_several_peers().is_some() && (contact.is_isolated || contact.silence >= STEP_DURATION) {
             self.trusted_from_step = step + if contact.is_isolated { STARTUP_STEPS } else { STEPS_AFTER_SILENCE };
+        }
+        if std::mem::take(&mut self.has_stalled) {
+            self.trusted_from_step = self.trusted_from_step.max(step + STEPS_AFTER_SILENCE);
         }
     }
 

@@ -190,6 +190,11 @@ pub struct History {
 }
 
 impl History {
+    /// Notes that this process has just stalled, so that the next samples may show live hosts as dead.
+    pub fn record_stall(&mut self) {
+        self.contact.has_stalled = true;
+    }
+
     /// The number of hosts that have a log.
     #[must_use]
     pub fn logged_host_count(&self) -> usize {

@@ -24,6 +24,7 @@ mod history;
 mod invented_hosts;
 mod isolation;
 mod joining;
+mod key_changes;
 mod mixed;
 mod placement;
 mod reachability;
@@ -35,6 +36,7 @@ mod rng;
 #[path = "../support/rows.rs"]
 mod rows;
 mod sealing;
+mod stalls;
 mod steady_state;
 mod stress;
 mod trust;
@@ -60,6 +62,13 @@ fn converged_fleet(seed: u64, hosts: usize, interval: f64, loss: u32) -> Fleet {
     fleet.set_packet_loss(loss);
     fleet.run_rounds(3);
     fleet
+}
+
+/// The seeds in `PEERMON_SEEDS`, or the default ones.
+fn seeds(default: std::ops::RangeInclusive<u64>) -> std::ops::RangeInclusive<u64> {
+    let Ok(range) = std::env::var("PEERMON_SEEDS") else { return default };
+    let (first, last) = range.split_once("..").expect("PEERMON_SEEDS=FROM..TO");
+    first.parse().unwrap()..=last.parse().unwrap()
 }
 
 /// A converged fleet whose records are not signed, so that members can do more harm.

@@ -4,7 +4,7 @@
 //! Both use the daemon's *checkup*, in which it probes those hosts. If only replies arrive from a peer (`OnlyAnswers`),
 //! a stateful firewall here probably blocks the gossip port.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 use super::check::DoctorCheck;
@@ -62,6 +62,9 @@ fn evaluate_reachability(
                     format!("its seed on this machine replies, but is not accepted as a peer of {}", status.address),
                     "if the seed advertises loopback, restart this daemon with --advertise 127.0.0.1",
                 )
+            }
+            Some(_) if status.isolated && has_seed_with_other_key(checkup, status) => {
+                DoctorCheck::Reachability.skip("no peer shares this host's key (see seeds)")
             }
             Some(age) if status.isolated => DoctorCheck::Reachability.fail(
                 format!("isolated: the last datagram from a peer arrived {} ago", units::format_age(age)),
@@ -137,6 +140,16 @@ fn has_left_seeds_on_loopback(checkup: &Checkup, status: &DaemonStatus) -> bool 
 fn is_behind_stateful_firewall(checkup: &Checkup, status: &DaemonStatus) -> bool {
     let has_seed_reply = checkup.seeds.iter().any(|seed| seed.state == SeedState::Answers);
     has_seed_reply && (status.isolated || status.up_seconds >= JOIN_GRACE_SECONDS)
+}
+
+fn has_seed_with_other_key(checkup: &Checkup, status: &DaemonStatus) -> bool {
+    let mut silent_seeds = checkup.seeds.iter().filter(|seed| seed.state == SeedState::Silent);
+    let sender = unknown_key_sender(&status.rejects);
+    silent_seeds.any(|seed| seed.machine.parse::<SocketAddr>().is_ok_and(|address| Some(address.ip()) == sender))
+}
+
+fn unknown_key_sender(rejects: &[RejectCount]) -> Option<IpAddr> {
+    rejects.iter().find(|reject| reject.reason == RejectReason::UnknownKey.as_str())?.last_sender
 }
 
 /// Whether `peer` is a seed host whose gossip port is closed.
@@ -368,14 +381,11 @@ fn describe_seed_problem(seed: &SeedFinding, rejects: &[RejectCount]) -> String 
 
 /// Explains a seed's silence. A seed with a different key shows up in the reject counters.
 fn explain_silent_seed(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
-    let unknown_key_reason = RejectReason::UnknownKey.as_str();
-    let unknown_key_sender =
-        rejects.iter().find(|reject| reject.reason == unknown_key_reason).and_then(|reject| reject.last_sender);
     let address = seed.machine.parse::<SocketAddr>().ok().map(|address| address.ip());
 
-    match (unknown_key_sender, address) {
+    match (unknown_key_sender(rejects), address) {
         (Some(unknown_key_sender), Some(address)) if unknown_key_sender == address => {
-            "does not respond (it has a different key, or none)".to_owned()
+            "refuses this host (it has a different key, or none, or another network name)".to_owned()
         }
         // The seed is given by name, so it may or may not be that sender.
         (Some(unknown_key_sender), None) => {

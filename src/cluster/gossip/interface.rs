@@ -137,6 +137,10 @@ pub struct MembershipSummary {
     pub last_heard: Option<Duration>,
     /// No member has been heard for 10 s.
     pub isolated: bool,
+    /// Time since the end of the latest stall, such as a suspend, that made a fresh peer look dead.
+    pub since_long_stall: Option<Duration>,
+    /// No report has arrived since that stall, so the table says nothing about the peers.
+    pub is_awaiting_report: bool,
     /// See [`Event::DuplicateId`].
     pub has_duplicate_id: bool,
     /// Live members that lack our preferred key.

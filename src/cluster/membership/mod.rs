@@ -267,7 +267,7 @@ impl Membership {
             }
             Err(reason) => {
                 if reason.is_incompatibility() {
-                    self.node.record_incompatible_sender(from.ip());
+                    self.handle_incompatible_datagram(now, from, to, bytes);
                 }
                 if reason == RejectReason::DecryptionFailed
                     && self.session.should_send_hello_to_stale_peer(now, from, bytes)
@@ -282,6 +282,19 @@ impl Membership {
             self.queue.push_back(QueuedAction::SessionExhausted);
         }
         outcome
+    }
+
+    /// Handles a datagram with another key, network name or wire version.
+    fn handle_incompatible_datagram(&mut self, now: Timestamp, from: SocketAddr, to: Option<IpAddr>, bytes: &[u8]) {
+        if Session::is_welcome(bytes) {
+            return self.node.record_refusal(now, from);
+        }
+
+        self.node.record_incompatible_sender(now, from);
+        if let Some(refusal) = self.session.refuse_hello(now, from, bytes) {
+            let source = TransmitSource::Reply(to);
+            self.queue.push_back(transmission_action(source, from, vec![refusal], TransmitContent::Welcome));
+        }
     }
 
     /// Queues the messages that were waiting for a welcome from `id`.

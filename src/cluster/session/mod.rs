@@ -57,7 +57,7 @@ use pairs::{KEY_AGREEMENT_RATE, PairwiseKeyCache, PairwiseKeyState, challenge_re
 use rejects::RejectCounters;
 use seal::{DatagramEncryptor, DatagramKind, Header, UNKNOWN_RECEIVER};
 use senders::SenderTable;
-use strays::StaleSessionSenders;
+use strays::UnauthenticatedSenders;
 
 pub use crate::wire::limits::{DATAGRAM_LEN_DEFAULT, DATAGRAM_LEN_MAX, DATAGRAM_LEN_MIN};
 pub use keyring::{KEYS_MAX, KeyError, Keyring, format_key_file};
@@ -128,7 +128,8 @@ pub struct Session {
     /// Separate limits for members and others, so that a flood of new keys cannot block key agreement with members.
     member_agreement_rate_limit: TokenBucket,
     non_member_agreement_rate_limit: TokenBucket,
-    stale_session_senders: StaleSessionSenders,
+    stale_session_senders: UnauthenticatedSenders,
+    refused_senders: UnauthenticatedSenders,
     reject_counts: RejectCounters,
     replay_notices: Vec<(SocketAddr, Vec<u8>)>,
     /// Another host is using this host's session, with a higher counter.
@@ -161,7 +162,8 @@ impl Session {
             key_cache: PairwiseKeyCache::default(),
             member_agreement_rate_limit: TokenBucket::with_rate(now, KEY_AGREEMENT_RATE),
             non_member_agreement_rate_limit: TokenBucket::with_rate(now, KEY_AGREEMENT_RATE),
-            stale_session_senders: StaleSessionSenders::new(),
+            stale_session_senders: UnauthenticatedSenders::new(),
+            refused_senders: UnauthenticatedSenders::new(),
             reject_counts: RejectCounters::default(),
             replay_notices: Vec::new(),
             is_session_used_by_other_host: false,
@@ -194,6 +196,23 @@ impl Session {
         let is_data = Header::read(bytes).is_ok_and(|header| header.kind == DatagramKind::Data);
         let hellos_len = (ENCRYPTION_OVERHEAD + HELLO_LEN) * self.keyring.keys().len();
         is_data && self.stale_session_senders.allow_reply(now, from.ip(), bytes.len(), hellos_len)
+    }
+
+    /// The reply to the undecryptable `bytes`, if they are a hello and the rate limit allows one. This *refusal* shows the
+    /// sender that a daemon of another network runs here. It is a welcome, which no host ever answers.
+    pub fn refuse_hello(&mut self, now: Timestamp, from: SocketAddr, bytes: &[u8]) -> Option<Vec<u8>> {
+        let header = Header::read(bytes).ok()?;
+        if header.kind != DatagramKind::Hello {
+            return None;
+        }
+        let refusal = header.refusal(self.id());
+        self.refused_senders.allow_reply(now, from.ip(), bytes.len(), refusal.len()).then_some(refusal)
+    }
+
+    /// Whether the header of `bytes` is that of a welcome.
+    #[must_use]
+    pub fn is_welcome(bytes: &[u8]) -> bool {
+        Header::read(bytes).is_ok_and(|header| header.kind == DatagramKind::Welcome)
     }
 
     /// Returns the queued notices, ready to send, with their destinations.

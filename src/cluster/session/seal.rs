@@ -82,6 +82,14 @@ impl Header {
         Ok(Self { kind, key_id, session, counter: u32::from_be_bytes([c0, c1, c2, c3]) })
     }
 
+    /// The *refusal* of the hello with this header: the shortest possible welcome, which no host can decrypt.
+    ///
+    /// Its key id differs from the hello's, so that the receiver counts an unknown key. It does not depend on our keys.
+    pub fn refusal(&self, session: SessionId) -> Vec<u8> {
+        let header = Self { kind: DatagramKind::Welcome, key_id: !self.key_id, session, counter: 0 };
+        [header.write(), [0; AUTH_TAG_LEN]].concat()
+    }
+
     fn write(&self) -> [u8; HEADER_LEN] {
         let mut bytes = [0; HEADER_LEN];
         bytes[..4].copy_from_slice(&[MAGIC, VERSION, self.kind as u8, self.key_id]);

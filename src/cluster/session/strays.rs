@@ -2,7 +2,7 @@
 //! owner of its address.
 //!
 //! Their datagrams cannot be decrypted, but answering one with a hello (a handshake request) lets a restarted host
-//! rejoin. The source may be spoofed, so this module limits those replies.
+//! rejoin. The source may be spoofed, so this module limits those replies. It also limits the refusals of hellos.
 
 use std::net::IpAddr;
 use std::num::NonZeroUsize;
@@ -20,7 +20,7 @@ const REPLY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Traffic received and not yet answered.
 #[derive(Clone, Debug)]
-pub(super) struct StaleSessionSenders(LruCache<IpAddr, StaleSenderState>);
+pub(super) struct UnauthenticatedSenders(LruCache<IpAddr, StaleSenderState>);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct StaleSenderState {
@@ -28,7 +28,7 @@ struct StaleSenderState {
     next_reply_time: Timestamp,
 }
 
-impl StaleSessionSenders {
+impl UnauthenticatedSenders {
     pub fn new() -> Self {
         Self(LruCache::sparse(TRACKED_ADDRESSES_MAX))
     }
@@ -56,7 +56,7 @@ mod tests {
     #[test]
     fn replies_to_stale_sessions_are_rate_limited() {
         let at_millis = |millis| Timestamp::ZERO.after(Duration::from_millis(millis));
-        let mut stale_senders = StaleSessionSenders::new();
+        let mut stale_senders = UnauthenticatedSenders::new();
         let mut receive =
             |millis, bytes| stale_senders.allow_reply(at_millis(millis), [192, 0, 2, 1].into(), bytes, 36);
         assert!(!receive(0, 34));

@@ -69,7 +69,7 @@ pub(crate) struct NetworkDiagnostics {
 impl Snapshot {
     /// Whether this host has no contact with peers or no address.
     pub fn is_isolated(&self) -> bool {
-        self.summary.isolated || self.no_address_reason.is_some()
+        self.summary.isolated || self.summary.is_awaiting_report || self.no_address_reason.is_some()
     }
 
     /// All hosts, as a client sees them.
@@ -160,6 +160,8 @@ pub(super) mod tests {
                 hosts,
                 last_heard: None,
                 isolated: false,
+                since_long_stall: None,
+                is_awaiting_report: false,
                 has_duplicate_id: false,
                 members_without_preferred_key: 0,
             },

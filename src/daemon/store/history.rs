@@ -19,7 +19,9 @@ use tracing::warn;
 use super::history_feed::{HistorySample, ReceivedBackfill};
 use crate::config::sense::HistoryHours;
 use crate::facts;
-use crate::history::{Contact, FileRole, FileWrite, History, HistoryFile, LivePeer, OomKillCount, Recorder};
+use crate::history::{
+    Contact, FileRole, FileWrite, History, HistoryFile, LivePeer, OomKillCount, Recorder, STEP_DURATION,
+};
 use crate::model::{BackfillMessage, HostState, NodeId, Timestamp};
 use crate::os::clock;
 use crate::os::fs::atomic_file;
@@ -93,7 +95,8 @@ impl HistoryStore {
 
     /// Records the core's sample, if there is a new one. Returns the backfill messages to send.
     pub fn record_pending_sample(&mut self, now: Timestamp) -> Vec<(NodeId, BackfillMessage)> {
-        let Ok(HistorySample { taken_at, local_id, silence, is_isolated, oom_kills, rows }) = self.samples.try_recv()
+        let Ok(HistorySample { taken_at, local_id, silence, is_isolated, since_long_stall, oom_kills, rows }) =
+            self.samples.try_recv()
         else {
             return Vec::new();
         };
@@ -109,6 +112,9 @@ impl HistoryStore {
 
         let hosts = rows.iter().map(|row| facts::host_view_from_row(row, taken_at));
         self.recorder.history.set_contact(Contact { local_id, silence, is_isolated });
+        if since_long_stall.is_some_and(|elapsed| elapsed <= STEP_DURATION) {
+            self.recorder.history.record_stall();
+        }
         self.recorder.history.record_host_samples(taken_at, hosts.clone());
         // Start new writes only if the previous ones have finished, without waiting for them.
         if self.wait_for_writes(Duration::ZERO) {

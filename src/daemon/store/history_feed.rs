@@ -21,6 +21,8 @@ pub(crate) struct HistorySample {
     /// The time since a peer was last heard.
     pub silence: Duration,
     pub is_isolated: bool,
+    /// The time since a suspend or stop that made live peers look dead.
+    pub since_long_stall: Option<Duration>,
     /// The kernel's count of out-of-memory kills.
     pub oom_kills: Option<u64>,
     pub rows: Vec<Arc<Row>>,

@@ -416,7 +416,7 @@ fn detects_seed_with_different_key() {
         report.assert_only_problem(
             DoctorCheck::Seeds,
             "warn",
-            "10.77.0.3:1288 does not respond (it has a different key, or none)",
+            "10.77.0.3:1288 refuses this host (it has a different key",
         );
     });
 }

@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 use peermon::facts::lacks_sshd;
 
 use super::harness::{Host, Lab, binary, key_file_text};
-use super::in_lab;
+use super::{in_lab, in_lab_with_nft};
 use crate::dns::server::Server;
 use crate::serve::prometheus::Prometheus;
 use crate::skip;
@@ -301,6 +301,54 @@ fn missed_key_change_is_isolation() {
         assert!(!lab[0].run(&["doctor"]).status.success());
         let update = lab[0].run(&["dns-update", "--zone", "open.test", "--server", "127.0.0.1", "--dry-run"]);
         assert!(String::from_utf8_lossy(&update.stderr).contains("no contact with any peer"), "{update:?}");
+    });
+}
+
+#[test]
+fn seed_with_new_key_isolates_host() {
+    in_lab(|| {
+        let mut lab = recorded_lab(2, 1, "1");
+        lab.wait_for("both hosts meet", |lab| lab.all_see_available(&[0, 1]));
+        shut_down(&mut lab[0]);
+        lab[0].write_secret("gossip.key", &key_file_text(2));
+        lab[0].start();
+
+        eventually_within(TIMEOUT / 2, || lab[1].check_status(|status| status.isolated));
+        let doctor = stdout(&lab[1], "doctor");
+        assert!(doctor.contains("a different key") && !doctor.contains("the last datagram"), "{doctor}");
+    });
+}
+
+/// Stops the first host's daemon for long enough that its peers look dead, and runs `meanwhile` before it continues.
+fn pause_first_host(lab: &mut Lab, meanwhile: impl FnOnce(&mut Lab)) {
+    lab[0].daemon().signal(Signal::SIGSTOP);
+    meanwhile(lab);
+    thread::sleep(Duration::from_secs(9));
+    lab[0].daemon().signal(Signal::SIGCONT);
+}
+
+#[test]
+fn resumed_host_publishes_nothing_before_network_returns() {
+    in_lab_with_nft(|| {
+        let mut lab = recorded_lab(3, 1, "1");
+        pause_first_host(&mut lab, |lab| lab.add_nft_rule("ip protocol udp drop"));
+
+        let update = lab[0].run(&["dns-update", "--zone", "open.test", "--server", "127.0.0.1", "--dry-run"]);
+        assert!(String::from_utf8_lossy(&update.stderr).contains("no contact with any peer"), "{update:?}");
+        assert!(stdout(&lab[0], "query --output nagios").contains("lost contact"));
+    });
+}
+
+#[test]
+fn pause_logs_only_real_deaths() {
+    in_lab(|| {
+        let mut lab = recorded_lab(4, 1, "1");
+        pause_first_host(&mut lab, |lab| lab[3].kill());
+
+        wait_for_event(&lab[0], "host-4 dead");
+        let events = events(&lab[0]);
+        let is_alarm = |event: &&String| event.contains(" dead") || event.contains("isolated");
+        assert_eq!(events.iter().filter(is_alarm).count(), 1, "{events:?}");
     });
 }
 

@@ -26,6 +26,10 @@ const HELLO_INTERVAL_SLOW: Duration = Duration::from_secs(10);
 /// A host is isolated after hearing no member for this long.
 const ISOLATION_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A peer with another key counts as running for this long after its last datagram, plus two report intervals. Hellos
+/// are at most [`HELLO_INTERVAL_SLOW`] apart from a lone host and one interval from any other, and some may be lost.
+const INCOMPATIBLE_PEER_TIMEOUT: Duration = Duration::from_secs(35);
+
 /// Healing waits up to T divided by this for another event to wake the process.
 const PARTITION_HEAL_TIMER_SLACK_DIVISOR: u32 = 20;
 
@@ -42,6 +46,8 @@ pub(crate) struct Discovery {
     has_heard_from_member: bool,
     /// Whether the last live peer has announced its departure, which explains the silence since.
     pub is_last_host: bool,
+    /// When a seed or former peer last sent a datagram that we cannot read, since a member was last heard.
+    incompatible_peer_heard_at: Option<Timestamp>,
     isolated: bool,
 }
 
@@ -56,6 +62,7 @@ impl Discovery {
             last_heard: now,
             has_heard_from_member: false,
             is_last_host: false,
+            incompatible_peer_heard_at: None,
             isolated: false,
         }
     }
@@ -112,7 +119,18 @@ impl Discovery {
     pub fn record_datagram_from_member(&mut self, now: Timestamp) -> bool {
         self.last_heard = now;
         self.has_heard_from_member = true;
+        self.incompatible_peer_heard_at = None;
         std::mem::replace(&mut self.isolated, false)
+    }
+
+    pub fn record_incompatible_peer(&mut self, now: Timestamp) {
+        self.incompatible_peer_heard_at = Some(now);
+    }
+
+    /// Whether all peers have left, and none has returned with another key.
+    fn is_silence_expected(&self, cx: &GossipContext) -> bool {
+        let timeout = INCOMPATIBLE_PEER_TIMEOUT + cx.settings.interval * 2;
+        self.is_last_host && self.incompatible_peer_heard_at.is_none_or(|heard_at| cx.now.since(heard_at) > timeout)
     }
 
     /// Records a welcome from `address`.
@@ -129,7 +147,8 @@ impl Discovery {
     /// Updates the isolation state. Returns whether isolation has just begun.
     pub fn detect_isolation(&mut self, cx: &GossipContext, out: &mut Effects) -> bool {
         let has_known_addresses = !self.seeds.addresses().is_empty() || cx.roster.len() > 1;
-        let isolated = has_known_addresses && !self.is_last_host && cx.now.since(self.last_heard) >= ISOLATION_TIMEOUT;
+        let isolated =
+            has_known_addresses && !self.is_silence_expected(cx) && cx.now.since(self.last_heard) >= ISOLATION_TIMEOUT;
         let has_become_isolated = isolated && !self.isolated;
 
         if has_become_isolated {

@@ -32,6 +32,8 @@ impl Node {
             // so this would only delay its first join.
             if has_become_isolated && components.discovery.last_heard().is_some() {
                 components.local_host.set_advertises_isolation(true, out);
+            } else if components.discovery.is_last_host && !components.discovery.is_isolated() {
+                components.local_host.set_advertises_isolation(false, out);
             }
 
             components.initial_sync.send_delayed_requests(cx.now, out);

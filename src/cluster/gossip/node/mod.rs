@@ -5,8 +5,8 @@
 //! node, but return effects, which `dispatch` applies.
 //!
 //! `intake` merges received records, and `verification` decides when a new host is trusted. `liveness` handles crashes,
-//! and `joining` fetches the first list of hosts. `membership` removes hosts, and `queries` answers the daemon's
-//! questions.
+//! and `joining` fetches the first list of hosts. `membership` removes hosts, `stall` handles a suspend, and
+//! `queries` answers the daemon's questions.
 
 mod dispatch;
 mod intake;
@@ -16,11 +16,12 @@ mod membership;
 #[cfg(test)]
 mod proptests;
 mod queries;
+mod stall;
 #[cfg(test)]
 mod tests;
 mod verification;
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::cluster::auth::SessionKeys;
@@ -38,9 +39,7 @@ use super::state::roster::Roster;
 use super::validate::address::hosts_matching_hello_reply;
 use super::{Identity, NodeInput, NodeOutput, Settings};
 use dispatch::NodeComponents;
-
-/// A step this late means that the process was stopped or suspended, so peers' silence is no evidence of failure.
-const PROCESS_STALL_THRESHOLD: Duration = Duration::from_millis(500);
+use stall::LongStall;
 
 /// One host's gossip state machine.
 #[derive(Clone, Debug)]
@@ -53,6 +52,7 @@ pub struct Node {
     /// Outputs of the current step.
     out: Vec<NodeOutput>,
     deadline: Timestamp,
+    long_stall: Option<LongStall>,
 }
 
 impl Node {
@@ -77,6 +77,7 @@ impl Node {
             components: NodeComponents::new(now, local_host, interval, seed),
             out: Vec::new(),
             deadline: now,
+            long_stall: None,
         };
 
         node.with_components(now, |components, cx, out| components.local_host.renew_metadata(cx, out));
@@ -85,10 +86,7 @@ impl Node {
 
     /// Processes one input and appends the resulting actions to `out`. Never fails or blocks.
     pub fn step(&mut self, now: Timestamp, input: NodeInput, out: &mut Vec<NodeOutput>) {
-        if now.since(self.deadline) > PROCESS_STALL_THRESHOLD {
-            self.reset_silence_timers(now);
-            self.components.discovery.reset_isolation_timer(now);
-        }
+        self.detect_stall(now);
         self.refresh_live_set_if_due(now);
 
         match input {
@@ -103,6 +101,7 @@ impl Node {
                 if let Some(member) = sender.member {
                     self.components.discovery.is_last_host = self.was_last_to_leave(now, member);
                 }
+                self.check_for_report_after_stall(now);
             }
             NodeInput::WelcomeReceived { address, session } => {
                 // A handshake reply shows which session (run of a daemon) is at `address`. Merge any metadata that
@@ -181,13 +180,21 @@ impl Node {
     }
 
     /// Notes a datagram with another key, network name or wire version. If it comes from a seed or an absent peer, that
-    /// host is still running. Silence then counts as isolation, even if our last live peer has left.
-    pub fn record_incompatible_sender(&mut self, source: IpAddr) {
+    /// host is still running. Silence then counts as isolation for a while, even if our last live peer has left.
+    pub fn record_incompatible_sender(&mut self, now: Timestamp, source: SocketAddr) {
         let NodeComponents { discovery, reconnector, .. } = &mut self.components;
         if discovery.is_last_host
-            && discovery.seeds().iter().chain(reconnector.absent_addresses()).any(|peer| peer.ip() == source)
+            && discovery.seeds().iter().chain(reconnector.absent_addresses()).any(|peer| peer.ip() == source.ip())
         {
-            discovery.is_last_host = false;
+            discovery.record_incompatible_peer(now);
+        }
+    }
+
+    /// Like [`Node::record_incompatible_sender`], for the refusal of our hello. Only a seed's counts, because we keep
+    /// greeting former peers, which may have moved to another network for good.
+    pub fn record_refusal(&mut self, now: Timestamp, source: SocketAddr) {
+        if self.components.discovery.seeds().contains(&source) {
+            self.record_incompatible_sender(now, source);
         }
     }
 
