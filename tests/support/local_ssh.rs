@@ -8,9 +8,10 @@ use super::c_programs;
 use super::command::binary;
 use super::daemon::{CLIENT_PORT, Host};
 
-/// The client. `hosts` has a link to the home directory of each destination.
+/// The client. `hosts` has a link to the home directory of each destination. Like ssh, it reports
+/// that it checks host keys.
 const SSH: &str = r#"exec bash -c '
-for argument in "${@:1:$#-1}"; do [ "$argument" != -G ] || exit 0; done
+for argument in "${@:1:$#-1}"; do [ "$argument" != -G ] || exec echo stricthostkeychecking ask; done
 for argument in "${@:1:$#-1}"; do
     [ ! -L "${0%/*}/hosts/$argument" ] || exec "$(readlink "${0%/*}/hosts/$argument")/sshd" "${!#}"
 done
