@@ -78,7 +78,8 @@ fn detached_job_runs_when_its_host_returns() {
     server.wait_for("query --at 0s", "left");
     server.start("server");
     let run_on_server = |arguments| Outcome::from(server.job_command(arguments).output().unwrap());
-    let submission = run_on_server("run --detach --wait 2m --where name==desktop touch ran").expect_success();
+    let submission =
+        run_on_server("run --detach --export minimal --wait 2m --where name==desktop touch ran").expect_success();
     assert!(submission.stderr.contains("is down: desktop"), "{submission:?}");
 
     desktop.start("desktop");
