@@ -176,6 +176,8 @@ fn normalize_orders(stream: &[u8]) -> Vec<Value> {
             String::from_utf8(bytes).unwrap()
         };
         variables.retain(|variable| ["PATH", "NAME"].contains(&name(variable).as_str()));
+        // 2.9.1 accepts a umask and limits, but sent none to the recorded host, whose name does not resolve.
+        fixture::replace(&mut job, "process", &Value::Null);
         *first = to_frame(&Value::Map(vec![("Job".into(), job)]));
     }
     normalize(&frames.concat())
