@@ -199,16 +199,12 @@ use_gpu() {
     echo $(($3 << 29)) >"$device/mem_info_vram_used"
 }
 
-# write_seeds HOME NETWORK SEED...: also writes the key that all hosts share, unless OPEN_NETWORK is set.
+# write_seeds HOME NETWORK SEED...: also writes the key that all hosts share.
 write_seeds() {
     mkdir -p "$1/.config/peermon"
     echo "$2" >"$1/.config/peermon/valid_ips.txt"
     printf '%s\n' "${@:3}" >"$1/.config/peermon/machines.txt"
-    if [ -n "${OPEN_NETWORK:-}" ]; then
-        printf '[gossip]\nrequire_key = false\n' >"$1/.config/peermon/peermon.toml"
-    else
-        (umask 077 && echo lab | sha256sum | cut -c -64 >"$1/.config/peermon/gossip.key")
-    fi
+    (umask 077 && echo lab | sha256sum | cut -c -64 >"$1/.config/peermon/gossip.key")
 }
 
 # copy_system_config HOME: makes the files of write_seeds those of the system daemons, in $LAB_DIR/etc.

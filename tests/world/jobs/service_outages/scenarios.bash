@@ -15,7 +15,7 @@ write_seeds() {
 
 # start_faulty_network GPUS...: the faults of faults.c affect the user's commands, but not the daemons or sshds.
 start_faulty_network() {
-    OPEN_NETWORK=yes start_ada_network "$@"
+    start_ada_network "$@"
     log_in_for_each_job
     mkdir /tmp/faults
     cc -shared -fPIC -o /tmp/faults.so /tmp/faults.c /tmp/shifted_clock.c -ldl
