@@ -73,7 +73,9 @@ mark_first_installation() {
 # so that an interrupted run still counts as a first installation.
 # shellcheck disable=SC2086 # Each is a word.
 settle_network() {
+    is_upgrade=no
     if [ -f "$manifest" ] && [ ! -e "$first_installation" ]; then
+        is_upgrade=yes
         set -- --upgrade "$@"
     fi
     "$built" setup network "$@" $ways ${key_file:+"$key_file"} -- $joins || exit $?
@@ -101,7 +103,7 @@ note_lone_key() {
 
 # replace_lone_key [--user]: asks for an invitation code if that key gets no answer. A shared home has the right key
 # already, so this cannot be known earlier. Succeeds if the daemon needs a restart.
-# shellcheck disable=SC2086 # Each is a word.
+# shellcheck disable=SC2086,SC2030 # Each is a word.
 replace_lone_key() {
     [ -e "$work/no-seeds" ] && has_seeds || return 1
     for _ in $(seq 30); do
@@ -145,6 +147,18 @@ quoted() {
     *[!A-Za-z0-9/._+-]*) printf "'%s'\n" "$(printf '%s\n' "$1" | sed "s/'/'\\\\''/g")" ;;
     *) printf '%s\n' "$1" ;;
     esac
+}
+
+# print_next_steps [--user]: after an upgrade, omits the table, in which the restarted daemon would still be alone.
+# shellcheck disable=SC2086,SC2031 # Each is a word.
+print_next_steps() {
+    if [ "$is_upgrade" = yes ]; then
+        if [ "$is_program_replaced" = yes ]; then result='Upgraded to'; else result='This host runs'; fi
+        printf '%s %s.\n' "$result" "$("$peermon" --version | head -n 1)"
+        [ -n "$joins" ] || set -- "$@" --no-table
+    fi
+    "$peermon" setup next "$@" $joins
+    suggest_commands
 }
 
 # Prints three commands that work as they are, even before PATH is changed.

@@ -94,8 +94,11 @@ begin_manifest() {
 }
 
 # Other hosts that share the directory may still run the old executable, and NFS would take a deleted one from under them.
+# shellcheck disable=SC2034 # print_next_steps reads the variable.
 keep_replaced_program() {
+    is_program_replaced=no
     [ -f "$peermon" ] && ! cmp -s "$stage$peermon" "$peermon" || return 0
+    is_program_replaced=yes
     # find fails in a working directory that it cannot enter, such as an NFS home under root_squash.
     (cd / && find "$binaries/" -maxdepth 1 -name '.peermon.replaced.*' -ctime +30 -exec rm -f {} +)
     ln -f "$peermon" "$binaries/.peermon.replaced.$(stat -c %i "$peermon")" ||

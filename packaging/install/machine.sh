@@ -175,9 +175,7 @@ install_machine() {
         changing
         bring_up
     fi
-    # shellcheck disable=SC2086 # Each is a word.
-    "$peermon" setup next $joins
-    suggest_commands
+    print_next_steps
 }
 
 uninstall_machine() {

@@ -77,8 +77,9 @@ clear_detached() {
 purge_state() {
     client_port=$(setting client.port 1981)
     for folder in "$state"/peermon/* "/tmp/peermon-$(id -u)"; do
-        [ -O "$folder" ] && [ ! -L "$folder" ] || continue
-        rm -f "$folder/$client_port".history* "$folder/$client_port.drained" "$folder/$client_port.sshd"
+        if [ -O "$folder" ] && [ ! -L "$folder" ]; then
+            rm -f "$folder/$client_port".history* "$folder/$client_port.drained" "$folder/$client_port.sshd"
+        fi
     done
 }
 
@@ -233,7 +234,6 @@ release_program_path() {
     fi
 }
 
-# shellcheck disable=SC2086 # Each of those to join is a word.
 install_user() {
     set_user_folders
     confirm_second_network
@@ -243,6 +243,8 @@ install_user() {
     # Without a manifest, nothing suggests an upgrade, and a refused option must leave no files.
     [ ! -f "$manifest" ] || mark_first_installation
     settle_network --user
+    # In a shared home, the files may come from another host.
+    [ -e "$hosts/$(uname -n)" ] || is_upgrade=no
     require_settings --user
     lay_out_files
     lay_out_python "$(python_folder 'site.getusersitepackages()')"
@@ -264,8 +266,7 @@ install_user() {
         start_user_daemon
     fi
     [ ! -e "$(collector_marker)" ] || collector=true
-    "$peermon" setup next --user $joins
-    suggest_commands
+    print_next_steps --user
 }
 
 uninstall_user() {

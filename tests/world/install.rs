@@ -184,7 +184,7 @@ fn user_install_stays_open_only_with_settings() {
 }
 
 #[test]
-fn uninstall_keeps_only_key_and_settings() {
+fn uninstall_keeps_only_key_settings_and_state() {
     let Some(machine) = Machine::new("ada") else { return };
     fs::create_dir_all(machine.home_path(".local/bin")).unwrap();
     fs::write(machine.home_path(".local/bin/mine"), "").unwrap();
@@ -197,7 +197,11 @@ fn uninstall_keeps_only_key_and_settings() {
     let kept_paths = ["", "/peermon"].into_iter().map(str::to_owned);
     let files = ["gossip.key", "machines.txt", "peermon.toml", "valid_ips.txt"].map(|file| format!("/peermon/{file}"));
     let kept_paths = kept_paths.chain(files).map(|path| format!(".config{path}"));
-    assert_eq!(machine.list_files(HOME), before.into_iter().chain(kept_paths).collect());
+    let (state, others): (BTreeSet<_>, BTreeSet<_>) =
+        machine.list_files(HOME).into_iter().partition(|file| file.starts_with(".local/state"));
+    assert_eq!(others, before.into_iter().chain(kept_paths).collect());
+    let mut extensions = state.iter().filter_map(|file| Some(file.split_once("/1981.")?.1));
+    assert!(extensions.all(|extension| ["history", "sshd"].contains(&extension)), "{state:?}");
     assert_eq!((machine.daemons().len(), machine.list_files("/tmp")), (0, BTreeSet::new()));
     let outcome = machine.install_with("", "--uninstall --user");
     assert_eq!(outcome.code, Some(1), "{outcome:?}");
@@ -428,10 +432,10 @@ fn user_install_uses_systemd_if_available() {
     machine.install_stub("systemctl", &[KILL_AND_WAIT, SYSTEMCTL_STUB].concat());
     fs::create_dir_all(machine.path("/run/user/0")).unwrap();
     let variables = "XDG_RUNTIME_DIR=/run/user/0 PEERMON_BINARY=/mnt/peermon";
-    for _ in 0..2 {
+    for result in ["\nada ", "This host runs peermon "] {
         let outcome = machine.install_with(variables, "--user");
         assert_eq!(outcome.code, Some(0), "{outcome:?}");
-        check_contains(&outcome.stdout, &["\nada "]);
+        check_contains(&outcome.stdout, &[result]);
         assert!(!outcome.stdout.contains("After a reboot"), "{outcome:?}");
         assert_eq!(machine.daemons().len(), 1);
     }

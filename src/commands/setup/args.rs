@@ -33,6 +33,9 @@ pub enum SetupStep {
         /// Describe a per-user installation
         #[arg(long)]
         user: bool,
+        /// Omit the host table
+        #[arg(long)]
+        no_table: bool,
         /// Wait for these seed hosts
         joins: Vec<String>,
     },

@@ -43,8 +43,8 @@ pub(super) fn run(step: &SetupStep, console: &Console) -> Result<Exit, Failure> 
             .map_err(|failure| trial::find_conflict(*port, *client_port).unwrap_or(failure)),
         SetupStep::Network(args) => network::configure_network(args, console),
         SetupStep::PrivatePorts => choose_ports(console),
-        SetupStep::Next { user, joins: seeds } => {
-            print_next_steps(if *user { DaemonScope::User } else { DaemonScope::System }, seeds, console)
+        SetupStep::Next { user, no_table, joins: seeds } => {
+            print_next_steps(if *user { DaemonScope::User } else { DaemonScope::System }, seeds, !no_table, console)
         }
     }
 }
@@ -178,7 +178,12 @@ fn choose_ports(console: &Console) -> Result<Exit, Failure> {
 }
 
 /// Prints the result of the installation. The installer selects the daemon through the environment.
-fn print_next_steps(daemon_scope: DaemonScope, seeds: &[String], console: &Console) -> Result<Exit, Failure> {
+fn print_next_steps(
+    daemon_scope: DaemonScope,
+    seeds: &[String],
+    prints_table: bool,
+    console: &Console,
+) -> Result<Exit, Failure> {
     let environment = Environment::of_process();
     let source =
         DaemonConfigSources { flags: FileSettings::default(), scope: daemon_scope, environment: environment.clone() };
@@ -192,7 +197,8 @@ fn print_next_steps(daemon_scope: DaemonScope, seeds: &[String], console: &Conso
     // --all includes hosts without metrics yet. A failed query, for example without a network, does not fail the
     // installation.
     let query = Cli::try_parse_from(["peermon", "query", "--all", "--output", "table"]).map(|cli| cli.command);
-    if let Ok(Command::Query(args)) = query
+    if prints_table
+        && let Ok(Command::Query(args)) = query
         && let Err(failure) = query::run(*args, console)
     {
         console.print_failure(&failure);

@@ -60,7 +60,7 @@ name_server_leaves_shared_home() {
     lacks 'y/N'
 }
 
-is_collector() { eventually exits 0 "peermon query --self --all --json ${1:-}" && shows '"collector":true'; }
+is_collector() { eventually exits 0 "peermon query --self --all --json" && shows '"collector":true'; }
 is_worker() { eventually exits 0 "peermon query --self --all --json ${1:-}" && shows '"collector":false'; }
 restart_daemon() { exits 0 'peermon daemon --user --stop; peermon daemon --user --detach'; }
 
@@ -146,6 +146,24 @@ alias_survives_trial() {
     exits 0 'sudo ./install.sh'
     eventually exits 0 'ssh -G lab | grep -x "hostkeyalias box"'
     exits 0 'ssh -G old | grep -x "hostkeyalias box"'
+}
+
+upgrade_prints_no_lone_table() {
+    local install
+    for install in 'sudo ./install.sh' './install.sh --user'; do
+        exits 0 "$install"
+        shows '^NAME '
+        lacks Upgraded
+
+        exits 0 "$install"
+        lacks '^NAME \|Upgraded'
+
+        cp /mnt/peermon /mnt/newer
+        echo newer >>/mnt/newer
+        exits 0 "${install/.\//PEERMON_BINARY=/mnt/newer ./}"
+        shows '^Upgraded to peermon [0-9]'
+        lacks '^NAME '
+    done
 }
 
 deb_replaces_trial() {

@@ -232,6 +232,11 @@ fn alias_survives_trial() {
 }
 
 #[test]
+fn upgrade_prints_no_lone_table() {
+    check_after_trial("upgrade_prints_no_lone_table");
+}
+
+#[test]
 fn deb_replaces_trial() {
     if !skip::unless_installed(&["/usr/bin/dpkg"]) {
         check_after_trial("deb_replaces_trial");
