@@ -34,7 +34,7 @@ impl Intervention {
     }
 }
 
-/// A job's usage, and what its host has done to it. An older caller reads this as a [`ResourceUsage`].
+/// A job's usage, and what its host has done to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct JobReport {
     #[serde(flatten)]

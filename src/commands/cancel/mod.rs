@@ -251,8 +251,8 @@ impl Canceller<'_> {
 
         let mut replies = self.session.perform_job_action(Action::Cancel, requests, snapshot, true);
         let has_replies = !replies.is_empty();
-        // Leave a job pending after `Running` or `Gone`, so that it is looked up again. An older host answers `Gone`
-        // both for a job that it has stopped and for one that has started elsewhere.
+        // Leave a job pending after `Running` or `Gone`, so that it is looked up again. `Gone` may mean that the
+        // job has started elsewhere.
         replies.retain(|reply| !matches!(reply.outcome, Ok(Outcome::Running | Outcome::Gone)));
         self.report_outcomes(replies, &BTreeSet::new());
         has_replies

@@ -32,8 +32,7 @@ enum Request {
     Jobs { action: Action, jobs: Vec<TargetJob>, store: OsString, daemon: Option<DaemonLocator> },
     /// The reply is the file, and whatever is appended to it while `writer` runs.
     Log { path: OsString, writer: Option<HostProcess> },
-    /// Like [`Request::Log`], for the last lines. As a field of `Log`, `lines` would be ignored by an older peermon,
-    /// which would send the whole file.
+    /// Like [`Request::Log`], for the last lines.
     LogTail { path: OsString, writer: Option<HostProcess>, lines: u64 },
     /// The reply is [`LiveDetails`] as JSON, with the job's *note*, if any: a line that explains why it is still
     /// running. `pid` is the job's supervisor.
@@ -58,7 +57,7 @@ pub(crate) struct TargetJob {
     pub id: JobId,
     /// The process that writes the log and the end of a started detached job, if the caller has its record.
     pub owner: Option<HostProcess>,
-    /// Whether the caller saw it waiting. An older peermon ignores this.
+    /// Whether the caller saw it waiting.
     #[serde(default)]
     pub was_waiting: bool,
 }

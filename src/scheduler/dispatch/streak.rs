@@ -36,8 +36,7 @@ const TRIAL_POLL_INTERVAL_MAX: Duration = Duration::from_secs(10);
 pub struct SweepJob {
     /// Whether the job could run elsewhere, so that this host may decline it.
     pub has_other_host: bool,
-    /// Whether the job comes without evidence against this host. An older caller never sets this, so its jobs count as
-    /// bringing evidence.
+    /// Whether the job comes without evidence against this host.
     #[serde(default)]
     pub lacks_evidence: bool,
     /// Set if the caller knows of no streak here, and so has not looked for evidence.
