@@ -26,8 +26,7 @@ use crate::scheduler::dispatch::streak::{Blame, SweepJob};
 /// The supervisor's first line. Anything before it comes from the user's shell startup files.
 pub(super) const SUPERVISOR_BANNER: &str = "peermon-supervisor-1";
 
-/// The version of this build's frames. Each side announces its version, and is sent only the kinds of message that it
-/// knows. A peer that announces none has version 1.
+/// The version of this build's frames. Each side announces its version, and refuses a lower one.
 pub(crate) const PROTOCOL_VERSION: u8 = 3;
 
 /// The exit code of a job that reached its time limit, as with timeout(1).
@@ -65,7 +64,7 @@ pub(crate) struct JobSpec {
     pub grace: Duration,
     pub nice: u8,
     pub role: JobRole,
-    /// The caller's [`PROTOCOL_VERSION`]. This and the following fields are ignored by supervisors of version 1.
+    /// The caller's [`PROTOCOL_VERSION`].
     #[serde(default)]
     pub version: u8,
     #[serde(default)]
@@ -75,22 +74,21 @@ pub(crate) struct JobSpec {
     /// The daemon to ask for the reserved GPUs, which are then hidden from the job.
     #[serde(default)]
     pub hide_reserved_gpus: Option<DaemonLocator>,
-    /// The reservation of a job without GPUs. A version 1 supervisor would fail on it in [`JobSpec::ticket`].
+    /// The reservation of a job without GPUs.
     #[serde(default)]
     pub ticket_without_gpus: Option<ReservationTicket>,
-    /// Sent only to a supervisor of [`super::caller::bootstrap::DETACH_PROTOCOL_VERSION`].
     #[serde(default)]
     pub detachment: Option<Detachment>,
-    /// Set if a quick failure of the job counts against its host. Since version 3.
+    /// Set if a quick failure of the job counts against its host.
     #[serde(default)]
     pub sweep: Option<SweepJob>,
-    /// What the command would run on the caller's host. Older supervisors do not compare it.
+    /// What the command would run on the caller's host.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub program_files: Vec<ProgramFile>,
-    /// Set if the caller's settings forbid copies of a Kerberos ticket. Older supervisors make none.
+    /// Set if the caller's settings forbid copies of a Kerberos ticket.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub forbids_kerberos_copy: bool,
-    /// A warning for the log of a detached job, whose caller may have no terminal. Older supervisors omit it.
+    /// A warning for the log of a detached job, whose caller may have no terminal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log_warning: Option<String>,
 }
@@ -175,7 +173,6 @@ pub(crate) enum WorkerStopReason {
     Drained,
     Scaled,
     Shutdown,
-    /// Since version 2.
     TimeLimit,
 }
 
@@ -226,10 +223,9 @@ pub(super) enum SupervisorMessage {
     Stdout(ByteBuf),
     Stderr(ByteBuf),
     Warning(String),
-    /// The first report to a caller of version 2 or later.
+    /// The first report.
     Version(u8),
-    /// The supervisor awaits [`ControlMessage::Start`]. In version 1, only a rank sends this. The first rank offers a
-    /// free port.
+    /// The supervisor awaits [`ControlMessage::Start`]. The first rank offers a free port.
     Ready(Option<u16>),
     /// The process that will own a detached job. It precedes [`SupervisorMessage::Ready`].
     Owner(HostProcess),
@@ -238,7 +234,7 @@ pub(super) enum SupervisorMessage {
     Detached,
     /// The worker's withdrawal has begun.
     Leaving(WorkerStopReason),
-    /// What a rank has used. It precedes [`SupervisorMessage::Ended`]. Since version 3.
+    /// What a rank has used. It precedes [`SupervisorMessage::Ended`].
     Usage(JobReport),
     Ended(JobEnd),
 }
@@ -248,13 +244,13 @@ pub(super) enum SupervisorMessage {
 pub(crate) enum JobEnd {
     Exited(i32),
     Signalled(i32),
-    /// The job was ended at its time limit. Since version 2.
+    /// The job was ended at its time limit.
     TimeLimit,
     NoDirectory(String),
     SetupFailed(String),
-    /// The host's daemon did not answer or hold the GPUs, but another attempt may succeed. Since version 2.
+    /// The host's daemon did not answer or hold the GPUs, but another attempt may succeed.
     NotReserved(String),
-    /// Another job got the granted resources first, so this one should queue again. Since version 2.
+    /// Another job got the granted resources first, so this one should queue again.
     ResourcesTaken(String),
     /// The worker was not started, because it would have been withdrawn at once.
     Declined(WorkerStopReason),
@@ -262,12 +258,12 @@ pub(crate) enum JobEnd {
     KilledAtLogout,
     NotFound,
     NotExecutable(String),
-    /// The program is a script whose interpreter is missing. Since version 3.
+    /// The program is a script whose interpreter is missing.
     NoInterpreter(String),
     /// The job would run another script or interpreter than the submitted one. Only for a caller whose
     /// [`JobSpec::program_files`] require that.
     OtherProgram(String),
-    /// The log, or its directory if the log does not exist, is missing or not writable. Since version 3.
+    /// The log, or its directory if the log does not exist, is missing or not writable.
     NoLog {
         message: String,
         exists: bool,

@@ -21,18 +21,12 @@ const BASH: &str = "/bin/bash";
 /// The kernel reads this much of a script's first line.
 const INTERPRETER_LINE_BYTES_MAX: u64 = 256;
 
-/// Fails with the error that would keep the job from starting on this host, in a form that the caller's version knows.
+/// Fails with the error that would keep the job from starting on this host.
 pub(super) fn check(spec: &JobSpec, log: Option<&Path>) -> Result<(), JobEnd> {
-    let result = check_directory(spec)
-        .and_then(|()| check_program(spec))
-        .and_then(|()| program_files::check(spec))
-        .and_then(|()| log.map_or(Ok(()), check_log));
-    // Callers before protocol version 3 do not know these two errors, and get the nearest older ones.
-    result.map_err(|end| match end {
-        JobEnd::NoInterpreter(_) if spec.version < 3 => JobEnd::NotFound,
-        JobEnd::NoLog { message, .. } if spec.version < 3 => JobEnd::SetupFailed(message),
-        end => end,
-    })
+    check_directory(spec)?;
+    check_program(spec)?;
+    program_files::check(spec)?;
+    log.map_or(Ok(()), check_log)
 }
 
 /// Whether `error` says something about the path, and not about the state of its file system or of the user's credentials.

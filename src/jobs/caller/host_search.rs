@@ -401,13 +401,7 @@ impl<'a> HostSearch<'a> {
                 outcome = self.check_host(host)?;
             }
 
-            // A check needs a newer peermon than a plain job does, so `NoSupervisor` may only mean an old version.
-            // Outside the foreground, such a host passes if it need not write the log, as for a detached job on
-            // several hosts.
-            let can_run_rank = self.mode() != StartMode::Foreground
-                && self.plan.spec.log().is_none()
-                && matches!(outcome, JobOutcome::NoSupervisor);
-            if can_run_rank || matches!(outcome, JobOutcome::Ended(JobEnd::Exited(0))) {
+            if matches!(outcome, JobOutcome::Ended(JobEnd::Exited(0))) {
                 result.accepting_host = Some(host.clone());
                 break;
             }

@@ -47,7 +47,7 @@ impl CheckRound {
 /// Whether the job itself would fail as its check has.
 ///
 /// That always holds for a queued job. For others it holds only if the host has rejected the job or refused the login.
-/// Other failures may be specific to the check, which cannot prompt, and which an older peermon cannot answer.
+/// Other failures may be specific to the check, which cannot prompt.
 pub(crate) fn applies_to_job(mode: StartMode, failure: StartFailure) -> bool {
     mode == StartMode::Queued || failure.is_rejection() || failure == StartFailure::Untrusted || failure.needs_user()
 }
