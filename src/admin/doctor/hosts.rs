@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::check::DoctorCheck;
 use super::input::{DoctorInput, RunningDaemon};
-use super::{NO_DAEMON_MESSAGE, OLD_DAEMON_MESSAGE, abbreviated_list};
+use super::{NO_DAEMON_MESSAGE, abbreviated_list};
 use crate::cli::render::doctor::Finding;
 use crate::cli::render::units::format_host_count;
 use crate::cluster::session::RejectReason;
@@ -139,7 +139,7 @@ pub(crate) fn check_mixed_versions(input: &DoctorInput) -> Finding {
 
     match &running_daemon.checkup {
         Some(checkup) => evaluate_versions_and_intervals(&running_daemon.table.hosts, &checkup.intervals),
-        None => DoctorCheck::MixedVersions.skip(OLD_DAEMON_MESSAGE),
+        None => DoctorCheck::MixedVersions.skip(running_daemon.missing_checkup_message()),
     }
 }
 

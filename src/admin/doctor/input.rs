@@ -72,8 +72,10 @@ pub(crate) struct RunningDaemon {
     /// Its reject counters before the probe.
     pub reject_counts_before_probe: Vec<RejectCount>,
     pub table: HostTable,
-    /// `None` if the daemon is too old to support checkups.
+    /// `None` if the daemon has refused, as it does while it is busy.
     pub checkup: Option<Checkup>,
+    /// The daemon's reason for that.
+    checkup_refusal: String,
     /// Whether the paths and process IDs that it reports are safe to use in suggested commands.
     pub is_trusted: bool,
     /// The probe began before this command did, so its results may be stale.
@@ -105,6 +107,11 @@ fn read_settings(
 }
 
 impl RunningDaemon {
+    /// Why the checks that need a checkup are skipped.
+    pub fn missing_checkup_message(&self) -> String {
+        format!("the daemon refused this check: {}", self.checkup_refusal)
+    }
+
     /// Whether all known hosts have one address, as a collector and a worker on the same machine do.
     pub fn is_single_machine(&self) -> bool {
         self.table.hosts.windows(2).all(|pair| pair[0].address == pair[1].address)
@@ -382,9 +389,9 @@ fn query_daemon(
     let table = client.hosts()?;
 
     let requested_at = clock::now();
-    let checkup = match client.checkup() {
-        Ok(checkup) => Some(checkup),
-        Err(ClientError::Refused(_)) => None,
+    let (checkup, checkup_refusal) = match client.checkup() {
+        Ok(checkup) => (Some(checkup), String::new()),
+        Err(ClientError::Refused(reason)) => (None, reason),
         Err(error) => return Err(error),
     };
     let is_probe_stale = checkup.as_ref().is_some_and(|checkup| probe_age(checkup) > clock::now().since(requested_at));
@@ -393,7 +400,16 @@ fn query_daemon(
     let endpoint = client.daemon().clone();
     let is_trusted = client.is_trusted();
     Ok((
-        RunningDaemon { endpoint, status, reject_counts_before_probe, table, checkup, is_trusted, is_probe_stale },
+        RunningDaemon {
+            endpoint,
+            status,
+            reject_counts_before_probe,
+            table,
+            checkup,
+            checkup_refusal,
+            is_trusted,
+            is_probe_stale,
+        },
         client,
     ))
 }

@@ -29,9 +29,6 @@ use input::DoctorInput;
 /// The reason for skipping checks that need a daemon.
 const NO_DAEMON_MESSAGE: &str = "no daemon answers";
 
-/// The reason for skipping checks that need a *checkup*, in which the daemon probes its peers on request.
-const OLD_DAEMON_MESSAGE: &str = "the daemon is older than this peermon and does not support this check";
-
 /// Items listed in a message; the rest are only counted.
 const LISTED_ITEMS_MAX: usize = 3;
 

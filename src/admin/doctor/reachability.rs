@@ -9,7 +9,7 @@ use std::path::Path;
 
 use super::check::DoctorCheck;
 use super::input::DoctorInput;
-use super::{NO_DAEMON_MESSAGE, OLD_DAEMON_MESSAGE, abbreviated_list, firewall, hosts};
+use super::{NO_DAEMON_MESSAGE, abbreviated_list, firewall, hosts};
 use crate::cli::daemon_commands;
 use crate::cli::render::doctor::Finding;
 use crate::cli::render::units;
@@ -34,7 +34,7 @@ pub(crate) fn check_reachability(input: &DoctorInput) -> Finding {
         Some(checkup) => evaluate_reachability(checkup, &running_daemon.status, |port| {
             firewall::open_ports_command(port, input.daemon_scope)
         }),
-        None => DoctorCheck::Reachability.skip(OLD_DAEMON_MESSAGE),
+        None => DoctorCheck::Reachability.skip(running_daemon.missing_checkup_message()),
     }
 }
 
@@ -163,7 +163,9 @@ fn is_seed_with_closed_port(peer: &PeerFinding, seeds: &[SeedFinding]) -> bool {
 
 pub(crate) fn check_seeds(input: &DoctorInput) -> Finding {
     let Ok(running_daemon) = &input.running_daemon else { return DoctorCheck::Seeds.skip(NO_DAEMON_MESSAGE) };
-    let Some(checkup) = &running_daemon.checkup else { return DoctorCheck::Seeds.skip(OLD_DAEMON_MESSAGE) };
+    let Some(checkup) = &running_daemon.checkup else {
+        return DoctorCheck::Seeds.skip(running_daemon.missing_checkup_message());
+    };
     if running_daemon.is_single_machine() && checkup.seeds.iter().all(|seed| seed.state == SeedState::Own) {
         return DoctorCheck::Seeds
             .ok("none is needed on a single machine; peermon invite and peermon join connect hosts");

@@ -1,4 +1,4 @@
-//! `peermon doctor`: exit codes, and daemons that do not support its request. `lab/doctor.rs` tests its findings on
+//! `peermon doctor`: exit codes, and daemons that refuse its request. `lab/doctor.rs` tests its findings on
 //! real hosts.
 
 use std::process::{Command, Output};
@@ -27,7 +27,7 @@ fn parse_checks(output: &Output) -> Vec<(String, String, String)> {
 }
 
 #[test]
-fn unsupported_checks_are_skipped_for_older_daemon() {
+fn refused_checks_are_skipped_with_the_reason() {
     let hosts: Vec<HostView> = vec![host("node1"), host("node2")];
     let table_and_status =
         (table(hosts), DaemonStatus { software: "1.99.0".into(), address: [127, 0, 0, 1].into(), ..status() });
@@ -39,7 +39,7 @@ fn unsupported_checks_are_skipped_for_older_daemon() {
     assert_eq!(find_check("daemon").1, "ok");
     for name in ["reached", "seeds"] {
         assert_eq!(find_check(name).1, "skip");
-        assert!(find_check(name).2.contains("the daemon is older than this peermon"), "{:?}", find_check(name));
+        assert!(find_check(name).2.contains("refused this check: not now"), "{:?}", find_check(name));
     }
     assert_eq!(find_check("mixture").1, "warn");
     assert!(find_check("mixture").2.ends_with("but the daemon is running 1.99.0"), "{:?}", find_check("mixture"));
