@@ -59,6 +59,13 @@ impl AddressChange {
     pub fn addresses(&self) -> impl Iterator<Item = &IpAddr> {
         self.old_addresses.union(&self.new_addresses)
     }
+
+    /// The update that restores the old addresses, with the given `ttl`.
+    #[must_use]
+    pub fn reversed(&self, ttl: u32) -> Self {
+        let (old_addresses, new_addresses) = (self.new_addresses.clone(), self.old_addresses.clone());
+        Self { owner: self.owner.clone(), old_addresses, new_addresses, ttl }
+    }
 }
 
 /// The record types that peermon manages.

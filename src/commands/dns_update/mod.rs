@@ -121,12 +121,12 @@ fn update(
     let mut dns_client = options.dns_client(key)?;
     let records = dns_client.read_addresses(&options.owner).map_err(|error| lookup_failure(&error, &options.owner))?;
     check_zone(&options.owner, &mut dns_client, console)?;
-    let new_addresses = update_dns_records(&options, query, &table, &ranking, records, &mut dns_client, console)?;
+    let undo = update_dns_records(&options, query, &table, &ranking, records, &mut dns_client, console)?;
 
-    if let Some(new_addresses) = new_addresses
+    if let Some(undo) = undo
         && !options.has_explicit_server
     {
-        views::check_lab_sees(&options.owner, &new_addresses, &table, &mut dns_client)?;
+        views::check_lab_sees(&undo, &table, &mut dns_client)?;
     }
     Ok(Exit::Success)
 }
@@ -192,7 +192,7 @@ fn check_zone(owner: &OwnerName, dns_client: &mut DnsClient, console: &Console) 
 }
 
 /// Updates the records if they differ from the selection. If another updater gets there first, reads the records and
-/// chooses the hosts again, for one more attempt. Returns the new addresses if the name has changed.
+/// chooses the hosts again, for one more attempt. If the name has changed, returns the update that would undo that.
 ///
 /// The server applies the update only if the name has the addresses last read. If those come from a wildcard, or must
 /// not be replaced, it is told to require that the name itself has no addresses.
@@ -204,10 +204,10 @@ fn update_dns_records(
     mut current_records: AddressRecordSets,
     dns_client: &mut DnsClient,
     console: &Console,
-) -> Result<Option<BTreeSet<IpAddr>>, Failure> {
+) -> Result<Option<AddressChange>, Failure> {
     let to_failure = |error: DnsError| dns_failure(&error);
     let mut is_wildcard = false;
-    let mut previous_attempt_addresses = None;
+    let mut previous_attempt = None;
     let mut attempts = 0;
     loop {
         daemon_health(table)
@@ -220,9 +220,9 @@ fn update_dns_records(
         if current_records.has_addresses_and_ttl(&after, options.ttl) {
             // Nothing needs to change. After a failed attempt, still report the change: either another updater made the
             // same one, or the reply to ours was lost.
-            let Some(before) = previous_attempt_addresses else { return Ok(None) };
+            let Some((before, undo)) = previous_attempt else { return Ok(None) };
             console.notice(change_summary(options, &before, &after, ranking));
-            return Ok(Some(after));
+            return Ok(Some(AddressChange { old_addresses: after, ..undo }));
         }
 
         if attempts == 0 {
@@ -246,9 +246,10 @@ fn update_dns_records(
             new_addresses: after,
             ttl: options.ttl,
         };
+        let undo = change.reversed(current_records.ttls.first().copied().unwrap_or(options.ttl));
         if dns_client.apply_address_change(&change).map_err(|error| update_failure(&error, &change))? {
             console.notice(change_summary(options, &current_records.addresses, &change.new_addresses, ranking));
-            return Ok(Some(change.new_addresses));
+            return Ok(Some(undo));
         }
 
         let latest_records = dns_client.read_addresses(&options.owner).map_err(to_failure)?;
@@ -262,7 +263,7 @@ fn update_dns_records(
 
         // If the prerequisite failed although the records are unchanged, they come from a wildcard (RFC 4592).
         is_wildcard = latest_records == current_records;
-        previous_attempt_addresses = Some(std::mem::replace(&mut current_records, latest_records).addresses);
+        previous_attempt = Some((std::mem::replace(&mut current_records, latest_records).addresses, undo));
         attempts += 1;
     }
 }

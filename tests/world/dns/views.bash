@@ -28,11 +28,18 @@ END
 
 update() { peermon dns-update --zone lab.test --n 2 "$@"; }
 published() { on 3 dig +short "@$NET.1" peermon.lab.test | sort | xargs; }
+outside() { dig +noall +answer @127.0.0.1 peermon.lab.test | xargs; }
 
 wrong_view() {
     serve any "${ZONE/FILE/lab}"
-    exits 2 "hint: pass --server $NET.1," update
-    same "$(published)" ''
+    for _ in 1 2; do exits 2 "hint: pass --server $NET.1," update; done
+    same "$(published)$(outside)" ''
+
+    # Earlier records return with their TTL.
+    printf '%s\n' 'server 127.0.0.1' "update add peermon.lab.test 20 A $NET.3" send | nsupdate
+    exits 2 'was undone' update
+    same "$(outside)" "peermon.lab.test. 20 IN A $NET.3"
+
     exits 0 added update --server "$NET.1"
     same "$(published)" "$NET.3 $NET.4"
     exits 0 added update --name other --server 127.0.0.1
