@@ -399,7 +399,8 @@ fn units_have_expected_restart_and_exit_status_settings() {
         assert!(settings.iter().all(|(key, _)| key != "RestartSteps" && key != "RestartMaxDelaySec"), "{unit}");
     }
     let dns = unit_settings(&dir.join("peermon-dns.service"));
-    assert!(dns.contains(&("SuccessExitStatus".to_owned(), "4".to_owned())), "{dns:?}");
+    // An isolated updater exits with 4, which must fail the unit.
+    assert!(dns.iter().all(|(key, _)| key != "SuccessExitStatus"), "{dns:?}");
 }
 
 /// Unpacks Debian's OpenRC without installing it, because the package would take over this machine's services.
