@@ -58,7 +58,10 @@ impl Distrust {
             Err(failure) => failure.message,
             Ok(answer) if !answer.reply.keyed => "the network has no cluster key".to_owned(),
             Ok(_) if !ssh.checks_host_key() => "StrictHostKeyChecking is neither yes nor ask".to_owned(),
-            Ok(_) => return None,
+            Ok(_) => {
+                ssh.avoid_control_master();
+                return None;
+            }
         };
         Some(Self { reason: format!("{}, and {obstacle}", distrust.reason), ..distrust })
     }

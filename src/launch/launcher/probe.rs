@@ -76,6 +76,16 @@ impl SshConnection {
         }
     }
 
+    /// Keeps the login off the user's own `ControlMaster`. ssh checks no host key on a shared connection, which may have
+    /// been opened to that address under another name.
+    pub fn avoid_control_master(&mut self) {
+        let config = self.config.get_or_insert_with(|| self.command.effective_config());
+        if config.values("controlpath").any(|path| path != "none") {
+            self.command = self.command.clone().with_options(&[("ControlPath", "none".to_owned())]);
+            self.config = None;
+        }
+    }
+
     /// Whether ssh refuses a host key that the user has not accepted. `accept-new` does not count, because with it any
     /// earlier login has recorded a stranger's key.
     pub fn checks_host_key(&mut self) -> bool {

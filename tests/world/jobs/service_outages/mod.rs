@@ -79,6 +79,11 @@ fn member_with_another_name_gets_nothing() {
 }
 
 #[test]
+fn control_master_vouches_for_nothing() {
+    run("control_master_vouches_for_nothing");
+}
+
+#[test]
 fn moved_name_is_forgotten() {
     run("moved_name_is_forgotten");
 }

@@ -313,6 +313,26 @@ member_with_another_name_gets_nothing() {
     test ! -e started
 }
 
+control_master_vouches_for_nothing() {
+    start_keyed_network 0 0
+    stop_daemon 4
+    eventually has_hosts 1
+    sed -i '/^ControlMaster no$/d' "$ADA/.ssh/config"
+    printf '%s\n' 'Host *' 'ControlMaster auto' 'ControlPath ~/.ssh/master-%h' 'ControlPersist 120' >>"$ADA/.ssh/config"
+    on 2 as_ada ssh -o HostKeyAlias=node3 "$NET.3" true &>/dev/null
+    on 2 as_ada ssh -O check "$NET.3"
+    on 2 peermon run -- printenv RATE
+    got_variable "$(submit -- ./report)"
+
+    rename_host_3 node4
+    exits 255 'HOST IDENTIFICATION HAS CHANGED' on 2 peermon run -- touch started
+    test ! -e started
+
+    # A listed name needs no host check, so its jobs share the connection.
+    printf '[ssh]\nnames = ["node*"]\n' >"$ADA/.config/peermon/peermon.toml"
+    on 2 peermon run -- printenv RATE
+}
+
 moved_name_is_forgotten() {
     start_faulty_network 0
     got_variable "$(submit -- ./report)"
