@@ -1,6 +1,8 @@
 //! Tests of the checks that a received record must pass, in a cluster whose hosts sign their records. Each rejected
 //! record differs from an accepted one in a single respect, so that no check hides another.
 
+use std::net::IpAddr;
+
 use super::*;
 use crate::cluster::auth::{
     HASH_CHAIN_LENGTH, HashChain, report_mac, sign_metadata, sign_suspicion, verify_metadata, verify_suspicion,
