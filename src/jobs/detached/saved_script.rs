@@ -59,8 +59,8 @@ pub(super) fn evaluating_command(command: &[OsString], text: &OsStr) -> Option<V
 
     let mut words = wrappers.to_vec();
     words.push(shell.as_str().into());
-    // Below sshd, `bash -c` would read `~/.bashrc`.
-    if program_name(&shell) == "bash" {
+    // Below sshd, `bash -c` would read `~/.bashrc`. Only a script that asks for that with `-i` gets it.
+    if program_name(&shell) == "bash" && !options.iter().any(|option| has_flag(option, 'i')) {
         words.push("--norc".into());
     }
     words.extend(options.into_iter().map(OsString::from));
@@ -104,7 +104,7 @@ impl Position {
             return Some(Self { shell: None, script: first_operand });
         };
 
-        let is_option_value = |index: usize| has_flag(&words[index - 1], 'o') || has_flag(&words[index - 1], 'O');
+        let is_option_value = |index: usize| takes_value(&words[index - 1]);
         let script =
             (shell + 1..words.len()).find(|index| !words[*index].starts_with('-') && !is_option_value(*index))?;
         let reads_no_file = words[shell + 1..script].iter().any(|word| has_flag(word, 'c') || has_flag(word, 's'));
@@ -145,6 +145,10 @@ impl<'a> ShellCall<'a> {
     fn can_evaluate(&self) -> bool {
         !program_name(&self.shell).ends_with("csh")
     }
+}
+
+fn takes_value(option: &str) -> bool {
+    has_flag(option, 'o') || has_flag(option, 'O') || matches!(option, "--rcfile" | "--init-file")
 }
 
 /// Whether `word` is a group of short options, such as `-eux`, that includes `flag`.

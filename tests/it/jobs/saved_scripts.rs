@@ -48,6 +48,20 @@ END
     assert!(trace.contains("+ echo traced") && !trace.contains("private_text"), "{trace}");
 }
 
+/// Users of conda write `#!/bin/bash -i` to get the setup in their `~/.bashrc`.
+#[test]
+fn interactive_shell_reads_its_startup_file() {
+    let cluster = Cluster::start(&[0]);
+    let script = r#"
+        echo 'setup=home' >.bashrc; echo 'setup=given' >rc
+        printf '#!/bin/bash -i\necho "[$setup]" >>runs\n' >job.sh; chmod +x job.sh
+        for command in ./job.sh 'bash -i job.sh' 'bash --rcfile rc -i job.sh' 'bash job.sh'; do
+            peermon wait $(submit --env HOME="$PWD" $command)
+        done
+        cat runs"#;
+    assert_eq!(bash(&cluster, script).stdout, "[home]\n[home]\n[given]\n[]\n");
+}
+
 #[test]
 fn retry_keeps_script_and_rerun_reads_it() {
     let cluster = Cluster::start(&[0]);
