@@ -210,8 +210,7 @@ fn find_programs(spec: &JobSpec, words: &[&OsStr]) -> Vec<ProgramFile> {
 fn find_script(spec: &JobSpec, words: &[&OsStr]) -> Option<ProgramFile> {
     for pair in words.windows(2) {
         let (previous, word) = (pair[0], pair[1]);
-        // A module or a command takes the place of the script.
-        if word == "-m" || word == "-c" || word == "-e" && !is_shell(words[0]) {
+        if replaces_script(words[0], word) {
             return None;
         }
         if is_option(word) {
@@ -227,6 +226,21 @@ fn find_script(spec: &JobSpec, words: &[&OsStr]) -> Option<ProgramFile> {
         }
     }
     None
+}
+
+/// Whether `option` makes `interpreter` run a command, a module or its input in place of a script, as in `perl -ne`.
+fn replaces_script(interpreter: &OsStr, option: &OsStr) -> bool {
+    let flags = match script_position::program_name(&interpreter.to_string_lossy()) {
+        "python" | "pypy" => b"cm",
+        _ if is_shell(interpreter) => b"cs",
+        _ => b"eE",
+    };
+    match option.as_bytes() {
+        b"-" => true,
+        // A longer word is an option with its value, such as `-Mautodie`.
+        [b'-', group @ .., last] => group.len() <= 3 && flags.contains(last),
+        _ => false,
+    }
 }
 
 /// Fails if a file on this host violates its requirement. A missing file is left for the command to report.

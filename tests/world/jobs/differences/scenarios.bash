@@ -70,6 +70,10 @@ other_script_is_reported() {
     is_rejected 'my fit.py differs' python3 -W ignore '/tmp/code/my fit.py'
     warns 'my fit.py differs' md5sum '/tmp/code/my fit.py'
     warns 'my fit.py differs' python3 -m tokenize '/tmp/code/my fit.py'
+    warns 'my fit.py differs' python3 -um tokenize '/tmp/code/my fit.py'
+    warns 'my fit.py differs' python3 -uc pass '/tmp/code/my fit.py'
+    warns 'my fit.py differs' perl -lane print '/tmp/code/my fit.py'
+    is_rejected 'my fit.py differs' perl -Mautodie '/tmp/code/my fit.py'
     warns 'solver differs' /tmp/code/solver
 
     printf '#!/bin/sh\necho new\n' | install -o ada /dev/stdin /tmp/code/launch
