@@ -52,7 +52,8 @@ fn tests_batch_variable(words: &[String]) -> bool {
     (start + 1..end).filter(|index| batch_variables(words[*index]).next().is_some()).any(|index| {
         match (words[index - 1], &words[index + 1..]) {
             ("-n" | "-z" | "-v", _) => true,
-            ("[" | "[[" | "!", ["]" | "]]", ..]) => true,
+            ("[" | "[[" | "test" | "!" | "&&" | "||", [] | ["]" | "]]" | "&&" | "||" | "then", ..]) => true,
+            ("=" | "==" | "!=", _) => words[index - 2].is_empty(),
             (_, ["=" | "==" | "!=", value, ..]) => value.len() <= 1 && words[index].starts_with(&format!("{value}$")),
             _ => false,
         }
@@ -88,6 +89,7 @@ mod tests {
             "head -n $SLURM_A list",
             "[ -d data ] && head -n $SLURM_A list",
             "[ $SLURM_A = 1 ] || [ -d $SLURM_A ]",
+            "[ 1 = $SLURM_A ] && echo first",
             "echo it's $SLURM_A",
         ] {
             assert_eq!(Vec::from_iter(find_required(script)), ["SLURM_A"], "{script}");
@@ -103,7 +105,11 @@ mod tests {
             "if [ \"$SLURM_A\" ]; then cd $SLURM_A; fi",
             "[ \"x$SLURM_A\" != x ] && cd $SLURM_A",
             "[ \"$SLURM_A\" = \"\" ] || cd $SLURM_A",
+            "[ \"\" = \"$SLURM_A\" ] || cd $SLURM_A",
             "test -z $SLURM_A || cd $SLURM_A",
+            "if test \"$SLURM_A\"; then cd $SLURM_A; fi",
+            "[[ $SLURM_A && -d data ]] && cd $SLURM_A",
+            "[[ -d data && $SLURM_A ]] && cd $SLURM_A",
             "fit ${SLURM_A:+--id $SLURM_A}",
             ": ${SLURM_A:=1}\necho $SLURM_A ${SLURM_B-2} ${SLURM_C:?}",
             "  export SLURM_A=$1; echo $SLURM_A",
