@@ -79,7 +79,8 @@ pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
     query.min = query.min.or(query.settings.files.dns.min);
     let options = DnsUpdateOptions::from_args(&args, &query.settings)?;
 
-    if args.dry_run { preview::run(&args, options, &query, console) } else { update(&args, options, &query, console) }
+    let run = if args.dry_run { preview::run } else { update };
+    run(&args, options, &query, console).map_err(hints::add_collector_advice)
 }
 
 fn update(

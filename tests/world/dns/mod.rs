@@ -13,6 +13,7 @@ mod powerdns;
 mod reserved_names;
 mod responses;
 pub mod server;
+mod start_hint;
 
 use std::collections::BTreeSet;
 
