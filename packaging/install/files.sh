@@ -15,8 +15,8 @@ lay() {
 
 # Stages the files common to per-user and system-wide installations.
 lay_out_files() {
-    mkdir -p "$stage$binaries"
-    install -m 755 "$built" "$stage$peermon"
+    error=$(mkdir -p "$stage$binaries" 2>&1 && install -m 755 "$built" "$stage$peermon" 2>&1) ||
+        fail 1 "cannot stage the files in ${TMPDIR:-/tmp} (${error##*: })" "free some space there, or put 'env TMPDIR=/var/tmp' before ./install.sh"
     # Append a zip archive, unless already present, so that PeerMon 1.1's `python smarterSSH -ips` keeps working.
     old_call=$source_folder/packaging/python/old-call.zip
     tail -c "$(wc -c <"$old_call")" "$built" | cmp -s - "$old_call" || cat "$old_call" >>"$stage$peermon"

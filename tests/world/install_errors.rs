@@ -151,6 +151,13 @@ fn build_that_cannot_run_is_diagnosed() {
 }
 
 #[test]
+fn full_temporary_directory_is_reported() {
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
+    let mount_small_tmpfs = "mount -t tmpfs -o size=1m tmpfs /tmp";
+    check_install_fails(&machine, mount_small_tmpfs, "", 1, "cannot stage the files in /tmp", "env TMPDIR=/var/tmp");
+}
+
+#[test]
 fn insufficient_disk_space_is_reported() {
     let Some(machine) = Machine::new_for_admin("ada") else { return };
     let mount_small_tmpfs = "umount /usr/local 2>/dev/null; mount -t tmpfs -o size=1m tmpfs /usr/local";
