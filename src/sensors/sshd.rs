@@ -35,8 +35,19 @@ pub struct SshdReading {
 pub struct SshListeners {
     /// The addresses of the listeners on ssh ports.
     pub addresses: Vec<IpAddr>,
-    /// Whether the host has no ssh server on any other port either.
-    pub is_server_absent: bool,
+    /// Whether a server may listen, there or on another port.
+    pub server: SshServer,
+}
+
+/// What is known about a host's ssh server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SshServer {
+    /// None is installed.
+    NotInstalled,
+    /// One is installed, but no listener can be its own.
+    NotListening,
+    /// One listens, or may do so on an unknown port.
+    MayListen,
 }
 
 /// Keeps its socket and its last result between samples.
@@ -67,25 +78,28 @@ impl SshdReader {
             // sshd runs, but on no known port, so assume that it listens everywhere. Its port may be on its command
             // line, or in a file that only root can read.
             let addresses = vec![Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
-            return Ok(SshListeners { addresses, is_server_absent: false });
+            return Ok(SshListeners { addresses, server: SshServer::MayListen });
         }
 
-        let is_server_absent = addresses.is_empty() && !may_use_unknown_port(machine, &listeners);
-        let result = SshListeners { addresses, is_server_absent };
+        let server = if addresses.is_empty() { infer_server(machine, &listeners) } else { SshServer::MayListen };
+        let result = SshListeners { addresses, server };
         self.previous = Some((listeners, result.clone()));
         Ok(result)
     }
 }
 
-/// Whether an ssh server is installed, and other hosts can reach a listener that may be its own. Without `/usr/sbin`,
-/// as on NixOS, nothing is known about installed servers.
-fn may_use_unknown_port(machine: &LocalMachine, listeners: &[SocketAddr]) -> bool {
+/// Judges a host that has no listener on an ssh port. Any listener that other hosts can reach may belong to an installed
+/// server. Without `/usr/sbin`, as on NixOS, nothing is known about installed servers.
+fn infer_server(machine: &LocalMachine, listeners: &[SocketAddr]) -> SshServer {
     if !machine.usr_sbin.is_dir() {
-        return true;
+        return SshServer::MayListen;
+    }
+    if !SERVER_PROGRAMS.iter().any(|name| machine.usr_sbin.join(name).exists()) {
+        return SshServer::NotInstalled;
     }
 
-    let is_installed = SERVER_PROGRAMS.iter().any(|name| machine.usr_sbin.join(name).exists());
-    is_installed && listeners.iter().any(|listener| !listener.ip().to_canonical().is_loopback())
+    let are_all_local = listeners.iter().all(|listener| listener.ip().to_canonical().is_loopback());
+    if are_all_local { SshServer::NotListening } else { SshServer::MayListen }
 }
 
 /// Port 22, and the ports in the readable configuration files and their drop-ins.

@@ -12,7 +12,7 @@ use tracing::{info, warn};
 
 use crate::model::Timestamp;
 use crate::os::fs::atomic_file;
-use crate::sensors::{SshListeners, SshdReading};
+use crate::sensors::{SshListeners, SshServer, SshdReading};
 
 /// How long sshd must be missing. With readings at 0, 5 and 10 s, the third fails the check. A restart is much quicker.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(8);
@@ -58,8 +58,14 @@ impl SshdCheck {
             }
         };
 
-        // A missing listener counts only if sshd has had time to start. Any other result, including an error, restarts
-        // the confirmation time.
+        // A server that was never installed is not about to start, so there is nothing to wait for.
+        let is_uninstalled = reading.listeners.as_ref().is_ok_and(|found| found.server == SshServer::NotInstalled);
+        if is_missing && is_uninstalled && !self.has_seen_sshd {
+            return true;
+        }
+
+        // Otherwise a missing listener counts only if sshd has had time to start. Any other result, including an
+        // error, restarts the confirmation time.
         if is_missing && self.grace_period_end.is_none_or(|end| reading.read_at >= end) {
             return reading.read_at.since(*self.missing_since.get_or_insert(reading.read_at)) >= CONFIRMATION_TIME;
         }
@@ -80,7 +86,7 @@ impl SshdCheck {
         if self.has_seen_sshd {
             return !is_reachable;
         }
-        if !listeners.is_server_absent {
+        if listeners.server == SshServer::MayListen {
             return false;
         }
         self.has_had_remote_peer = self.has_had_remote_peer || has_remote_peer();
@@ -103,5 +109,27 @@ impl SshdCheck {
         if let Err(error) = thread::Builder::new().name("sshd".to_owned()).spawn(write_marker) {
             warn!("cannot record that this host runs sshd: {error}");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use super::*;
+
+    #[test]
+    fn only_an_installed_server_gets_time_to_start() {
+        let now = Timestamp::from_micros(0);
+        let directory = tempfile::tempdir().unwrap();
+        let fails_at_once = |server, has_remote_peer| {
+            let reading = SshdReading { read_at: now, listeners: Ok(SshListeners { addresses: Vec::new(), server }) };
+            let mut check = SshdCheck::new(now, directory.path().join("marker"));
+            check.is_failing(&reading, Ipv4Addr::new(192, 0, 2, 1).into(), || has_remote_peer)
+        };
+
+        assert!(fails_at_once(SshServer::NotInstalled, true));
+        assert!(!fails_at_once(SshServer::NotInstalled, false));
+        assert!(!fails_at_once(SshServer::NotListening, true));
     }
 }
