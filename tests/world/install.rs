@@ -363,6 +363,13 @@ fn member_of_another_network_joins_or_fails() {
     let outcome = join(1310);
     assert_eq!(outcome.code, Some(1), "{outcome:?}");
     check_contains(&outcome.stderr, &["has not joined 127.0.0.1:1310", "--replace 127.0.0.1:1310"]);
+
+    let (_, commands) = outcome.stderr.split_once(" and run: ").expect(&outcome.stderr);
+    let (reload, _) = commands.split_once(';').unwrap();
+    let asks_stranger = || machine.shell("~/.local/bin/peermon doctor").stdout.contains("127.0.0.1:1310");
+    assert!(asks_stranger());
+    machine.stdout_of(&format!("sed -i /:1310/d ~/.config/peermon/machines.txt && {reload}"));
+    eventually(|| ensure(!asks_stranger(), "the daemon still has that seed"));
 }
 
 #[test]

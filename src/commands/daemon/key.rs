@@ -26,7 +26,12 @@ pub(in crate::commands) fn create(settings: &DaemonSettings, console: &Console) 
     let trusted = daemon::trusted_owners(settings.scope, privileges::current_uid());
     write_key(path, settings.scope).map_err(|error| {
         let message = format!("cannot create the cluster key {} ({error})", path.display());
-        Failure::new(Exit::Usage, message, daemon::file_error_hint(&ConfigFileError::NoKey(path.into(), trusted)))
+        let hint = match settings.scope {
+            DaemonScope::System => daemon::file_error_hint(&ConfigFileError::NoKey(path.into(), trusted)),
+            // The user's other commands could not write there either.
+            DaemonScope::User => "make that directory writable, or pass a key with --key-file".to_owned(),
+        };
+        Failure::new(Exit::Usage, message, hint)
     })?;
     if settings.scope == DaemonScope::User {
         create_private_network_files()?;

@@ -48,7 +48,8 @@ pub(super) fn wait_until_joined(
     let new_count = unknown_key_count().filter(|count| Some(count) != count_before.as_ref());
     let refusing_seed = addresses.iter().find(|seed| new_count.as_ref().is_some_and(|count| is_sender(seed, count)));
     if let Some(seed) = refusing_seed.or(addresses.first().filter(|seed| is_inviting(seed))) {
-        return Err(other_key_failure(seed, settings));
+        let daemon_pid = connect().and_then(|mut client| client.status()).ok().map(|status| status.pid);
+        return Err(other_key_failure(seed, settings, daemon_pid));
     }
     console.print_stderr(&no_response_message(seeds, settings));
     Ok(())
@@ -76,15 +77,19 @@ fn is_sender(seed: &HostAddress, count: &RejectCount) -> bool {
     resolve(seed).is_ok_and(|addresses| addresses.iter().any(|address| Some(address.ip()) == count.last_sender))
 }
 
-fn other_key_failure(seed: &HostAddress, settings: &DaemonSettings) -> Failure {
+/// Both ways out drop the seeds of the other network, whose refusals would isolate this host whenever it is alone.
+fn other_key_failure(seed: &HostAddress, settings: &DaemonSettings, daemon_pid: Option<u32>) -> Failure {
+    let reload = daemon_pid.map(|pid| format!(" and run: {}kill -HUP {pid}", shell::same_user_prefix()));
     let join = match settings.scope {
         DaemonScope::System => shell::peermon_as_root("join"),
         DaemonScope::User => format!("{} join --user", shell::quote_path(&install_prefix().join("bin/peermon"))),
     };
     let message = format!("peermon is installed, but has not joined {seed}, which is up but seems to have another key");
     let hint = format!(
-        "remove it from {} to stay in this network; to move, start peermon invite there, and here run: {join} --replace {}",
+        "to stay in this network, remove it from {}{}; to move, remove the other hosts from that file, start \
+         peermon invite there, and here run: {join} --replace {}",
         shell::quote_path(settings.seeds.path()),
+        reload.unwrap_or_default(),
         shell::quote(&seed.to_string())
     );
     Failure::new(Exit::Failed, message, hint)

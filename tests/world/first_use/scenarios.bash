@@ -118,6 +118,9 @@ key_settings() {
     exits 2 peermon daemon --key-file missing.key
     exits 2 env HOME=/proc/none peermon daemon
     stderr_has 'cannot create the cluster key'
+    stderr_has '^hint: .*writable.*--key-file'
+    exits 0 peermon keygen elsewhere
+    exits 0 env HOME=/proc/none peermon daemon --key-file elsewhere --check
 
     exits 0 peermon settings set gossip.require_key true
     exits 2 peermon daemon
