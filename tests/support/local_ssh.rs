@@ -51,6 +51,11 @@ impl Host {
         }
     }
 
+    /// Makes the stand-in ssh report that it accepts unknown host keys.
+    pub fn accept_new_host_keys(&self) {
+        self.sandbox.write_script("ssh", &SSH.replace("checking ask", "checking accept-new"));
+    }
+
     /// Puts the stand-in ssh in the PATH, where it is no request for ssh, and makes logins to this host fail.
     pub fn use_ssh_only_for_other_hosts(&self, own_name: &str) {
         self.sandbox.write_script("bin/ssh", r#"exec "${0%/*}/../ssh" "$@""#);

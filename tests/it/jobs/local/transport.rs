@@ -52,6 +52,7 @@ fn own_host_needs_no_resolvable_name() {
 fn job_skips_untrusted_hosts() {
     let cluster = Cluster::start(&[0; 6]);
     cluster.hosts[0].write(".config/peermon/peermon.toml", "");
+    cluster.hosts[0].accept_new_host_keys();
     let script = "echo ${SEED-unset}";
     for options in ["", "--detach", "--detach --no-wait", "-n 2"] {
         let outcome = cluster.run(&format!("run {options} --exclude node1"), script);
