@@ -49,6 +49,8 @@ impl Workstation {
         let directory = self.config_dir.path().join("peermon");
         fs::write(directory.join("machines.txt"), format!("{seed}:{GOSSIP_PORT}\n")).unwrap();
         fs::write(directory.join("valid_ips.txt"), "127.0.0.0/8\n").unwrap();
+        // The first start created a key of its own.
+        fs::write(directory.join("gossip.key"), self.host.read_text(".config/peermon/gossip.key")).unwrap();
 
         fs::DirBuilder::new().mode(0o755).create(directory.join("checks.d")).unwrap();
         let check = format!("#!/bin/sh\n# every: 5s\nread code <{}\nexit $code\n", self.host.path("code").display());
