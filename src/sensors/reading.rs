@@ -21,8 +21,8 @@ use super::source::{OpenFileLimit, ReadContext};
 use super::sshd::SshdReading;
 use super::users::LoggedInUsers;
 use crate::facts::{
-    Activity, DiskSpace, HostFacts, HostFlags, Load, Pressure, Processor, UserPresence, disk_used, physical_cores,
-    recent_load,
+    Activity, DiskSpace, HostFacts, HostFlags, Load, Pressure, Processor, TMP_DIR_NAME, UserPresence, disk_used,
+    physical_cores, recent_load,
 };
 use crate::model::Timestamp;
 use crate::os::clock;
@@ -253,13 +253,17 @@ impl Readings {
         }
         let swap_used = self.memory.swap_used_kib.map(|kib| kib << 10);
         let published_dirs = self.free_space.iter().filter(|(name, _)| name.as_ref() != ROOT_DIR_NAME);
-        DiskSpace {
-            swap_used,
-            free: published_dirs.map(|(name, usage)| (name.as_ref(), usage.map(DiskUsage::usable_bytes))).collect(),
-        }
-        .add_to_facts(&mut facts);
+        let free = published_dirs.map(|(name, usage)| (name.as_ref(), published_free_bytes(name, *usage))).collect();
+        DiskSpace { swap_used, free }.add_to_facts(&mut facts);
         facts
     }
+}
+
+/// `/tmp` has no free space if it is out of inodes, so that host files omit the host. Other directories keep their true
+/// figure, and get a warning that names the inodes.
+fn published_free_bytes(name: &str, usage: Option<DiskUsage>) -> Option<u64> {
+    let usage = usage?;
+    Some(if name == TMP_DIR_NAME { usage.usable_bytes() } else { usage.free_bytes })
 }
 
 /// Takes one sample of the machine whose `/proc` is at `proc`.

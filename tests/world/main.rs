@@ -55,6 +55,7 @@ mod slow_host;
 mod ssh_placement;
 mod systemd_units;
 mod teaching_lab;
+mod tmp_space;
 mod top;
 mod transcripts;
 
