@@ -112,10 +112,12 @@ fn key_rotation_causes_no_outage_and_retires_old_key() {
     }
     fleet.run(seconds(1.0));
     assert_eq!(unknown_key_count(&fleet), 2);
-    assert!(
-        fleet.take_captured_datagrams().iter().all(|datagram| datagram.to.ip() != source.ip()),
-        "the old key must get no reply"
-    );
+
+    let mut replies = fleet.take_captured_datagrams();
+    replies.retain(|datagram| datagram.to.ip() == source.ip());
+    let [refusal] = &replies[..] else { panic!("only the hello gets a reply: {replies:?}") };
+    let opened = old_key_session.decrypt_incoming(Timestamp::ZERO, refusal.from, &refusal.bytes);
+    assert_eq!(opened.err(), Some(RejectReason::UnknownKey), "the old key must get only a refusal");
 }
 
 /// The number of datagrams rejected for a reason that satisfies `predicate`.
