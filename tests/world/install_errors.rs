@@ -280,12 +280,13 @@ fn non_root_install_suggests_sudo_or_user_flag() {
     check_command_fails(&machine, "", &install_as_nobody, 2, message, "sudo ./install.sh, or ./install.sh --user");
     for (options, hint) in [
         ("--uninstall", "sudo ./install.sh --uninstall, or ./install.sh --user --uninstall "),
+        ("--uninstall --purge", "sudo ./install.sh --uninstall --purge, or ./install.sh --user --uninstall --purge "),
         ("--join node1", "sudo ./install.sh --join node1, or ./install.sh --user --join node1 "),
         ("--key-file 'my key'", "sudo ./install.sh --key-file 'my key'"),
     ] {
         check_command_fails(&machine, "", &format!("{install_as_nobody} {options}"), 2, message, hint);
     }
-    assert!(!machine.shell(&format!("{install_as_nobody} --uninstall --purge")).stderr.contains("--user"));
+    assert!(!machine.shell(&format!("{install_as_nobody} --key-file key")).stderr.contains("--user"));
 }
 
 #[test]

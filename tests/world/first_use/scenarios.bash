@@ -395,6 +395,7 @@ workers_without_collector() {
 }
 
 keyless_workers() {
+    exits 0 peermon settings set --user gossip.require_key false
     start_workers --user
     workers_list 3 127.0.0.1
     exits 0 peermon doctor -p 1983
