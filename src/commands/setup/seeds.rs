@@ -49,7 +49,12 @@ pub(super) fn wait_until_joined(
     let refusing_seed = addresses.iter().find(|seed| new_count.as_ref().is_some_and(|count| is_sender(seed, count)));
     if let Some(seed) = refusing_seed.or(addresses.first().filter(|seed| is_inviting(seed))) {
         let daemon_pid = connect().and_then(|mut client| client.status()).ok().map(|status| status.pid);
-        return Err(other_key_failure(seed, settings, daemon_pid));
+        let mut failure = other_key_failure(seed, settings, daemon_pid);
+        // Only a refusal shows that datagrams get through.
+        if refusing_seed.is_none() {
+            failure.hint = format!("check that {}; otherwise, {}", firewall_requirement(settings), failure.hint);
+        }
+        return Err(failure);
     }
     console.print_stderr(&no_response_message(seeds, settings));
     Ok(())
@@ -80,14 +85,17 @@ fn is_sender(seed: &HostAddress, count: &RejectCount) -> bool {
 /// Both ways out drop the seeds of the other network, whose refusals would isolate this host whenever it is alone.
 fn other_key_failure(seed: &HostAddress, settings: &DaemonSettings, daemon_pid: Option<u32>) -> Failure {
     let reload = daemon_pid.map(|pid| format!(" and run: {}kill -HUP {pid}", shell::same_user_prefix()));
-    let join = match settings.scope {
-        DaemonScope::System => shell::peermon_as_root("join"),
-        DaemonScope::User => format!("{} join --user", shell::quote_path(&install_prefix().join("bin/peermon"))),
+    let (invite, join) = match settings.scope {
+        DaemonScope::System => (shell::sudo_peermon("invite"), shell::peermon_as_root("join")),
+        DaemonScope::User => {
+            let program = shell::quote_path(&install_prefix().join("bin/peermon"));
+            ("peermon invite".to_owned(), format!("{program} join --user"))
+        }
     };
     let message = format!("peermon is installed, but has not joined {seed}, which is up but seems to have another key");
     let hint = format!(
-        "to stay in this network, remove it from {}{}; to move, remove the other hosts from that file, start \
-         peermon invite there, and here run: {join} --replace {}",
+        "to stay in this network, remove it from {}{}; to move, remove the other hosts from that file, and \
+         run on that host: {invite}; then on this one: {join} --replace {}",
         shell::quote_path(settings.seeds.path()),
         reload.unwrap_or_default(),
         shell::quote(&seed.to_string())
@@ -99,9 +107,12 @@ fn no_response_message(seeds: &[String], settings: &DaemonSettings) -> String {
     let steps = daemon_commands::share_key(settings.scope, "that host", &seeds[0], "this one");
     format!(
         "warning: no response yet from {}; the daemon will keep trying\nhint: check that its daemon is running and that \
-         firewalls allow UDP ports {} and {}; if it has a different key, {steps}\n",
+         {}; if it has a different key, {steps}\n",
         seeds.join(" "),
-        settings.port,
-        settings.port.next_port()
+        firewall_requirement(settings)
     )
+}
+
+fn firewall_requirement(settings: &DaemonSettings) -> String {
+    format!("firewalls allow UDP ports {} and {}", settings.port, settings.port.next_port())
 }

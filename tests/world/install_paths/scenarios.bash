@@ -152,7 +152,7 @@ separate_installations_join() {
     touch /tmp/release
     host=far submit early
     exits 0 './install.sh --user'
-    host=far exits 0 "$(indented | grep -e --join)"
+    host=far exits 1 "$(indented | grep -e --join)"
     follow_invitation
     host=far has_result early
 
