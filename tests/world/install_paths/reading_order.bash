@@ -52,7 +52,7 @@ expected_warnings() {
     case $1 in
     *dns-update*) echo 'never publishes loopback' ;;
     *'net up'*) echo 'your other private daemon' ;;
-    autoMPIgen*) echo 'only [0-9]* of 64\|exceed the idle CPUs' ;;
+    autoMPIgen*) echo 'exceed the idle CPUs' ;;
     *) echo '^$' ;;
     esac
 }
@@ -69,7 +69,8 @@ type_line() {
 
     on_terminal "$line" &>"$screen" < <(printf %b "$keys" && exec sleep 180 2>&-)
     has_no_panic "$screen"
-    ! grep -i 'warning\|^warn\|^hint' "$screen" | grep -v -e 'Permanently added' -e "$(expected_warnings "$1")" >&2
+    # On a busy machine, Open MPI loses a harmless race with its ssh to call setpgid.
+    ! grep -i 'warning\|^warn\|^hint' "$screen" | grep -v -e 'Permanently added' -e 'plm:rsh: Warning: setpgid' -e "$(expected_warnings "$1")" >&2
 }
 
 invitation_code() { grep -Esom1 '^[0-9]+(-[0-9]+)+' "$LAB_DIR/invite.log"; }
@@ -85,6 +86,8 @@ read_section() {
             on_terminal "$line" &>"$LAB_DIR/invite.log" </dev/null &
             eventually invitation_code
             ;;
+        # The three hosts may have only one core each.
+        'autoMPIgen -n 64 '*) type_line "${line/-n 64/-n 3}" ;;
         *'# on node2'*) host=node2 type_line "$line" ;;
         *'# on node3'*) host=node3 type_line "$line" ;;
         *) type_line "$line" ;;
@@ -381,8 +384,8 @@ join_without_terminal_prints_working_command() {
     install_on_two_hosts
     start_invitation 'peermon invite'
     host=node2 exits 1 './install.sh --user --join node1'
-    shows firewalls
-    host=node2 exits 0 "$(printed 'key, run: ') <<<$(invitation_code)"
+    shows 'another key'
+    host=node2 exits 0 "$(printed 'then on this one: ') <<<$(invitation_code)"
     eventually has_hosts 2
 }
 
