@@ -73,7 +73,7 @@ impl Container<'_> {
         fs::write(path_of("case/init"), INIT_SCRIPT).unwrap();
         fs::set_permissions(path_of("case/init"), Permissions::from_mode(0o755)).unwrap();
         fs::write(path_of("settings/peermon.toml"), self.settings).unwrap();
-        let preparation = "systemd-sysusers /case/users\n/case/peermon settings set gossip.require_key false";
+        let preparation = "systemd-sysusers /case/users\n/case/peermon keygen /etc/peermon/gossip.key";
         fs::write(path_of("case/before"), format!("set -e\n{preparation}\n{}\n", self.setup_script)).unwrap();
         fs::write(path_of("case/ask"), format!("{{ {script}\n}} >/case/said 2>&1\n")).unwrap();
         for file in self.files {

@@ -125,7 +125,7 @@ fn never_uses_tmp_directory_of_another_user() {
     lab.stdout_on(1, "mkdir -m 777 /tmp/peermon-4242; chown bob /tmp/peermon-4242");
     lab.stdout_as("ada", "peermon net up node1 node2");
     lab.stdout_as("ada", "peermon net down");
-    lab.stdout_on(1, "mkdir -p /home/ada/.local; touch /home/ada/.local/state");
+    lab.stdout_on(1, "rm -r /home/ada/.local/state; touch /home/ada/.local/state");
     let up = lab.run_as("ada", "peermon net up node1 node2");
     assert_eq!(up.code, Some(5), "{up:?}");
     assert!(up.stderr.contains("/tmp/peermon-4242 belongs to another user"), "{up:?}");

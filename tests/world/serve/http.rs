@@ -233,8 +233,10 @@ fn host_filter_accepts_keywords_ranges_and_expressions() {
 fn seat_plan_accepts_spreadsheet_export() {
     let daemon = FakeDaemon::with_hosts(["node1", "node2", "node3.lab"].map(host).to_vec());
     let path = daemon.socket().with_file_name("seats");
-    for heading in ["\u{feff}# Büro".as_bytes(), b"# B\xfcro"] {
-        fs::write(&path, [heading, b"\r\nnode1\t\tnode2\r\nNODE3\r\n"].concat()).unwrap();
+    let text = "\u{feff}# Büro\r\nnode1\t\tnode2\r\nNODE3\r\n";
+    let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for bytes in [text.as_bytes(), &utf16] {
+        fs::write(&path, bytes).unwrap();
         let server = Server::start(&daemon, &format!("--seats {}", path.display()));
         assert_eq!(server.warnings, "");
         assert_eq!(
