@@ -76,7 +76,7 @@ start_exam_without_node2() {
     eventually job_has_ended
 
     # No desktop is eligible now.
-    exits 1 '' on server systemctl start peermon-dns
+    exits 1 on server systemctl start peermon-dns
     eventually on server sh -c 'systemctl show --property ExecMainStatus peermon-dns | grep -qx ExecMainStatus=4'
     resolves_to "$NET.2"
 }
