@@ -63,8 +63,12 @@ impl AddressChange {
     /// The update that restores the old addresses, with the given `ttl`.
     #[must_use]
     pub fn reversed(&self, ttl: u32) -> Self {
-        let (old_addresses, new_addresses) = (self.new_addresses.clone(), self.old_addresses.clone());
-        Self { owner: self.owner.clone(), old_addresses, new_addresses, ttl }
+        Self {
+            owner: self.owner.clone(),
+            old_addresses: self.new_addresses.clone(),
+            new_addresses: self.old_addresses.clone(),
+            ttl,
+        }
     }
 }
 

@@ -209,7 +209,8 @@ fn find_programs(spec: &JobSpec, words: &[&OsStr]) -> Vec<ProgramFile> {
 /// The script that the interpreter `words[0]` runs.
 fn find_script(spec: &JobSpec, words: &[&OsStr]) -> Option<ProgramFile> {
     for pair in words.windows(2) {
-        let (previous, word) = (pair[0], pair[1]);
+        let previous = pair[0];
+        let word = pair[1];
         if replaces_script(words[0], word) {
             return None;
         }

@@ -54,7 +54,7 @@ pub(super) fn find(settings: &DaemonSettings, environment: &Environment) -> Opti
     let alternative = if daemon.is_private { second_daemon_hint } else { OWN_NETWORK_HINT.to_owned() };
     // A user who starts a private daemon does not mean to change the system's.
     let is_unrelated = settings.scope == DaemonScope::User && !daemon.is_private;
-    let marker = user_install::collector_marker(environment, client_port).filter(|_| daemon.is_private);
+    let marker = if daemon.is_private { user_install::collector_marker(environment, client_port) } else { None };
     let hint = match (settings.is_monitor_only, daemon.is_collector) {
         _ if is_unrelated => format!("inspect it with 'peermon status'; {alternative}"),
         (true, false) => match marker {

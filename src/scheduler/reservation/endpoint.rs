@@ -212,7 +212,8 @@ mod tests {
         let now = NOW.after(Duration::from_secs(60));
         let mut endpoint = ReservationEndpoint::new(NOW);
         endpoint.ledger.record_gpu_sample(now, (1, 1));
-        let (detailed, plain) = (structured_claim(1), structured_claim(2));
+        let detailed = structured_claim(1);
+        let plain = structured_claim(2);
         let claims = Message::DetailedClaims(vec![DetailedClaim { claim: detailed, details: details() }]);
         endpoint.receive_message(now, HOST, &claims);
 
