@@ -6,10 +6,11 @@ use std::fs::{self, File};
 use std::io::{self, Seek};
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileTypeExt;
-use std::os::unix::process::parent_id;
 use std::path::Path;
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::unistd::getppid;
+use procfs::process::Process;
 
 use crate::cli::exit::{Exit, Failure};
 use crate::os::shell;
@@ -42,12 +43,12 @@ fn is_meant_for_job(source: &Path) -> io::Result<bool> {
 
     let is_readable = poll(&mut [PollFd::new(input.as_fd(), PollFlags::POLLIN)], PollTimeout::ZERO)? > 0;
     let is_closed_and_empty = is_readable && rustix::io::ioctl_fionread(&input)? == 0;
-    Ok(!is_closed_and_empty && !is_held_by_parent(source)?)
+    Ok(!is_closed_and_empty && !is_held_by_caller(source)?)
 }
 
 /// A loop or a calling program keeps its pipe open. The shell that runs `command | peermon run` does not.
-fn is_held_by_parent(pipe: &Path) -> io::Result<bool> {
-    for entry in fs::read_dir(format!("/proc/{}/fd", parent_id()))? {
+fn is_held_by_caller(pipe: &Path) -> io::Result<bool> {
+    for entry in fs::read_dir(format!("/proc/{}/fd", caller_id()?))? {
         match fs::read_link(entry?.path()) {
             Ok(target) if target == pipe => return Ok(true),
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -55,4 +56,14 @@ fn is_held_by_parent(pipe: &Path) -> io::Result<bool> {
         }
     }
     Ok(false)
+}
+
+/// The parent, ignoring wrappers such as `timeout`, whose command lines end with ours. They hold the pipe only for us.
+fn caller_id() -> io::Result<i32> {
+    let own_command = fs::read("/proc/self/cmdline")?;
+    let mut id = getppid().as_raw();
+    while fs::read(format!("/proc/{id}/cmdline"))?.ends_with(&own_command) {
+        id = Process::new(id).and_then(|wrapper| wrapper.stat()).map_err(io::Error::other)?.ppid;
+    }
+    Ok(id)
 }

@@ -70,6 +70,7 @@ fn input_of_detached_job_is_refused() {
     for script in [
         "! peermon run --no-probe --detach bash <<END\necho hello\nEND",
         "! seq 3 | peermon run --no-probe --detach cat",
+        "! seq 3 | timeout 60 peermon run --no-probe --detach cat",
         "mkfifo slow; cat slow | peermon run --no-probe --detach cat | { cat; : >slow; }",
     ] {
         let outcome = bash(&cluster, script);
@@ -85,6 +86,7 @@ fn input_of_a_loop_is_left_alone() {
         ("seq 2 >numbers; while read n; do submit echo $n; done <numbers", 2),
         ("seq 2 | while read n; do submit echo $n; done", 2),
         ("seq 2 | while read n; do id=$(peermon run --no-probe --detach echo $n); echo $id; done", 2),
+        ("seq 2 | while read n; do timeout 60 peermon run --no-probe --detach echo $n; done", 2),
         ("while read n; do echo $(submit echo $n); done < <(seq 2)", 2),
         ("seq 2 | xargs -n 1 peermon run --no-probe --detach echo", 2),
         ("true | { cat; exec peermon run --no-probe --detach true; }", 1),
