@@ -360,6 +360,13 @@ fn member_of_another_network_joins_or_fails() {
         assert_eq!((outcome.code, outcome.stderr.contains("no response yet")), (Some(0), is_warned), "{outcome:?}");
     }
 
+    // A daemon that does not admit this host stays silent.
+    machine.stdout_of("echo 192.0.2.0/24 >/mnt/networks");
+    start("HOME=/mnt/third", "--name exclusive -p 1330 -l 1984 -i /mnt/networks");
+    let outcome = join(1330);
+    assert_eq!(outcome.code, Some(1), "{outcome:?}");
+    check_contains(&outcome.stderr, &["has not joined 127.0.0.1:1330", "valid_ips.txt"]);
+
     let outcome = join(1310);
     assert_eq!(outcome.code, Some(1), "{outcome:?}");
     check_contains(&outcome.stderr, &["has not joined 127.0.0.1:1310", "--replace 127.0.0.1:1310"]);

@@ -1,5 +1,7 @@
 //! Checks that a newly installed daemon has joined the hosts that `--join` names.
 
+use std::io::ErrorKind;
+use std::net::TcpStream;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -13,12 +15,13 @@ use crate::cluster::session::RejectReason;
 use crate::config::DaemonSettings;
 use crate::config::paths::DaemonScope;
 use crate::config::seeds::HostAddress;
-use crate::model::{RejectCount, SeedState};
+use crate::model::{RejectCount, SeedFinding, SeedState};
 use crate::os::shell;
 
 /// Peers are normally discovered within a second or two.
 const PEER_DISCOVERY_TIMEOUT: Duration = Duration::from_secs(6);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Waits until one of `seeds` answers. Fails if one is up with another key, and only warns if they may be off.
 pub(super) fn wait_until_joined(
@@ -35,24 +38,37 @@ pub(super) fn wait_until_joined(
     };
     let count_before = unknown_key_count();
 
+    let mut has_closed_port = false;
+    let has_peer = || connect().and_then(|mut client| client.hosts()).is_ok_and(|table| table.hosts.len() > 1);
     let started = Instant::now();
     while started.elapsed() < PEER_DISCOVERY_TIMEOUT {
-        if addresses.is_empty() || connect().and_then(|mut client| has_joined(&mut client, &addresses)).unwrap_or(false)
-        {
-            return Ok(());
+        if let Ok(checkup) = connect().and_then(|mut client| client.checkup()) {
+            let states: Vec<SeedState> = addresses.iter().map(|seed| state_of(seed, &checkup.seeds)).collect();
+            // A peer alone proves nothing, because this host may belong to another network.
+            let may_be_peer = states.iter().any(|state| matches!(state, SeedState::Answers | SeedState::NotAsked));
+            if states.iter().all(|state| *state == SeedState::Own) || may_be_peer && has_peer() {
+                return Ok(());
+            }
+            has_closed_port |= states.contains(&SeedState::Refuses);
         }
         thread::sleep(POLL_INTERVAL);
     }
 
-    // The daemon counts a seed's refusal as a datagram with an unknown key. An inviting host is up too.
+    // The daemon counts a seed's refusal as a datagram with an unknown key.
     let new_count = unknown_key_count().filter(|count| Some(count) != count_before.as_ref());
     let refusing_seed = addresses.iter().find(|seed| new_count.as_ref().is_some_and(|count| is_sender(seed, count)));
-    if let Some(seed) = refusing_seed.or(addresses.first().filter(|seed| is_inviting(seed))) {
+    // A seed sends no refusal to an address that it excludes. Peers then make a failed join look like a success.
+    let ignores_us = |seed: &&HostAddress| is_inviting(seed) || !has_closed_port && has_peer() && is_up(seed);
+    if let Some(seed) = refusing_seed.or_else(|| addresses.first().filter(ignores_us)) {
         let daemon_pid = connect().and_then(|mut client| client.status()).ok().map(|status| status.pid);
         let mut failure = other_key_failure(seed, settings, daemon_pid);
         // Only a refusal shows that datagrams get through.
         if refusing_seed.is_none() {
-            failure.hint = format!("check that {}; otherwise, {}", firewall_requirement(settings), failure.hint);
+            let requirement = firewall_requirement(settings);
+            failure.hint = format!(
+                "check that {requirement}, and that its valid_ips.txt admits this host; otherwise, {}",
+                failure.hint
+            );
         }
         return Err(failure);
     }
@@ -60,22 +76,18 @@ pub(super) fn wait_until_joined(
     Ok(())
 }
 
-/// Whether the daemon has a peer and one of `seeds` answers, or all of them are this host. A peer alone proves nothing,
-/// because this host may belong to another network.
-fn has_joined(client: &mut Client, seeds: &[HostAddress]) -> Result<bool, ClientError> {
-    let findings = client.checkup()?.seeds;
-    // An invitation may have saved the seed under another spelling. It then counts as not asked.
-    let state_of = |seed: &HostAddress| {
-        let finding = findings.iter().find(|finding| finding.machine == seed.to_string());
-        finding.map_or(SeedState::NotAsked, |finding| finding.state)
-    };
-    let states: Vec<SeedState> = seeds.iter().map(state_of).collect();
+/// An invitation may have saved the seed under another spelling. It then counts as not asked.
+fn state_of(seed: &HostAddress, findings: &[SeedFinding]) -> SeedState {
+    let finding = findings.iter().find(|finding| finding.machine == seed.to_string());
+    finding.map_or(SeedState::NotAsked, |finding| finding.state)
+}
 
-    if states.iter().all(|state| *state == SeedState::Own) {
-        return Ok(true);
-    }
-    let may_be_peer = states.iter().any(|state| matches!(state, SeedState::Answers | SeedState::NotAsked));
-    Ok(may_be_peer && client.hosts()?.hosts.len() > 1)
+/// A machine that is up refuses a connection to a port on which only its daemon's UDP socket listens.
+fn is_up(seed: &HostAddress) -> bool {
+    resolve(seed).unwrap_or_default().iter().any(|address| {
+        TcpStream::connect_timeout(address, CONNECT_TIMEOUT)
+            .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+    })
 }
 
 fn is_sender(seed: &HostAddress, count: &RejectCount) -> bool {
