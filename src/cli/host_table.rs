@@ -25,8 +25,7 @@ pub(crate) fn isolation_warning(table: &HostTable) -> Option<&'static str> {
 
 /// The daemon's own host, which is the default of commands that take one host.
 pub(crate) fn local_host(table: &HostTable) -> Result<&HostView, Failure> {
-    let host = table.hosts.iter().find(|host| host.id == table.own);
-    host.ok_or_else(|| {
+    table.own_host().ok_or_else(|| {
         let message = "this host has no address to advertise yet";
         Failure::new(Exit::NoEligibleHost, message, "run 'peermon status' for details")
     })

@@ -128,6 +128,13 @@ pub struct HostTable<H = HostView> {
     pub hanging: Vec<BlockedOperation>,
 }
 
+impl HostTable {
+    /// The daemon's own host, which is missing until it has an address to advertise.
+    pub(crate) fn own_host(&self) -> Option<&HostView> {
+        self.hosts.iter().find(|host| host.id == self.own)
+    }
+}
+
 /// A reply from the daemon.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {

@@ -125,7 +125,7 @@ fn check_running_daemon(input: &DoctorInput, running_daemon: &RunningDaemon) -> 
     let is_name_configured = checkup.as_ref().map(|checkup| checkup.given.name);
     if let (Some(false), Some(name)) = (is_name_configured, system_host_name())
         && name != status.name
-        && running_daemon.table.hosts.iter().any(|host| host.id == running_daemon.table.own)
+        && running_daemon.table.own_host().is_some()
     {
         return DoctorCheck::Daemon.warn(
             format!("answers at {endpoint} and advertises the name {}, but the host name is now {name}", status.name),

@@ -229,7 +229,7 @@ fn unsafe_dir_reason(dir: &Metadata) -> Option<String> {
 }
 
 fn local_host_view(running_daemon: &RunningDaemon) -> Option<&HostView> {
-    running_daemon.table.hosts.iter().find(|host| host.id == running_daemon.table.own)
+    running_daemon.table.own_host()
 }
 
 fn evaluate_metrics(

@@ -59,7 +59,7 @@ struct SensorState {
 
 pub(crate) fn check_sensors(input: &DoctorInput) -> Finding {
     let Ok(running_daemon) = &input.running_daemon else { return DoctorCheck::Sensors.skip(NO_DAEMON_MESSAGE) };
-    let local_host = running_daemon.table.hosts.iter().find(|host| host.id == running_daemon.table.own);
+    let local_host = running_daemon.table.own_host();
     let machine = LocalMachine::new(Path::new("/proc"), SystemdSlice::Host);
     let dir = input.files.settings.with_file_name("facts.d");
     let check_script =

@@ -21,7 +21,7 @@ use crate::os::net::resolver::PendingNameLookups;
 
 /// Prints the options for a job on `hosts` that is launched from this host, unless they are configured already.
 pub(super) fn print_options(hosts: &[&HostView], table: &HostTable, launcher: MpiLauncher, console: &Console) {
-    let own_address = table.hosts.iter().find(|host| host.id == table.own).map(|host| host.address);
+    let own_address = table.own_host().map(|host| host.address);
     let Some(own_address) = own_address.filter(|address| is_routable_ipv4(*address) && is_local(*address)) else {
         return;
     };

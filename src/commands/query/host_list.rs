@@ -132,7 +132,7 @@ impl HostListing {
             Format::Names => render::names::hosts(&rows, self.naming),
             Format::Folded => folded_host_list(&rows, self.naming),
             Format::Json => {
-                let local_name = table.hosts.iter().find(|host| host.id == table.own).map(|host| &host.name);
+                let local_name = table.own_host().map(|host| &host.name);
                 render::json::hosts(local_name, table.interval_hundredths, &rows, fields)
             }
             Format::Csv => render::csv::hosts(&rows, fields),

@@ -218,7 +218,7 @@ fn print_next_steps(
 
 /// The advertised address, bracketed if IPv6, or the host name if that address is loopback.
 fn local_address(table: Option<&HostTable>) -> String {
-    let local_host = table.and_then(|table| table.hosts.iter().find(|host| host.id == table.own));
+    let local_host = table.and_then(HostTable::own_host);
     match local_host.map(|host| host.address).filter(|address| !address.is_loopback()) {
         Some(IpAddr::V6(address)) => format!("[{address}]"),
         Some(IpAddr::V4(address)) => address.to_string(),

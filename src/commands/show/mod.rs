@@ -49,7 +49,7 @@ pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
     let jobs = fetch_jobs(&query, &matching_hosts, console);
 
     if args.json {
-        let local_name = table.hosts.iter().find(|host| host.id == table.own).map(|host| &host.name);
+        let local_name = table.own_host().map(|host| &host.name);
         let hosts = json::hosts(local_name, table.interval_hundredths, &matching_hosts, &FIELDS);
         let rows = jobs.as_ref().map(|list| host_details::running_jobs(list, &matching_hosts));
         console.print(&json::append_jobs(&hosts, rows.as_deref()))?;

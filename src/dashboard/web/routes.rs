@@ -191,7 +191,7 @@ impl WebApp {
     }
 
     fn hosts(&self, table: &HostTable, hosts: &[&HostView]) -> Reply {
-        let local_name = table.hosts.iter().find(|host| host.id == table.own).map(|host| &host.name);
+        let local_name = table.own_host().map(|host| &host.name);
         let fields: Vec<Field> = FIELDS.iter().filter(|field| self.is_field_visible(field.name)).copied().collect();
         Reply::json(render::json::hosts(local_name, table.interval_hundredths, hosts, &fields))
     }

@@ -287,8 +287,7 @@ impl JobSnapshot {
     }
 
     pub fn local_host_view(&self) -> Option<&HostView> {
-        let table = self.table.as_ref()?;
-        table.hosts.iter().find(|host| host.id == table.own)
+        self.table.as_ref()?.own_host()
     }
 
     /// The name under which the network knows the job's submitting host.
