@@ -39,17 +39,11 @@ impl Client {
 
     /// Reports the GPU processes of all users.
     pub(crate) fn submit_gpu_processes(&mut self, processes: Vec<GpuProcess>) -> Result<(), ClientError> {
-        match self.exchange(&Request::SubmitGpuProcesses(processes))? {
-            Reply::Ack => Ok(()),
-            other => Err(self.unexpected_reply(other)),
-        }
+        self.send_update(&Request::SubmitGpuProcesses(processes))
     }
 
     /// Ends a reservation that this user holds.
     pub(crate) fn release_reservation(&mut self, request: u64) -> Result<(), ClientError> {
-        match self.exchange(&Request::Release(request))? {
-            Reply::Ack => Ok(()),
-            other => Err(self.unexpected_reply(other)),
-        }
+        self.send_update(&Request::Release(request))
     }
 }

@@ -192,10 +192,7 @@ impl Client {
 
     /// Submits metrics that the daemon cannot read itself.
     pub(crate) fn submit_facts(&mut self, facts: &OptionalFacts) -> Result<(), ClientError> {
-        match self.exchange(&Request::SubmitFacts(facts.clone()))? {
-            Reply::Ack => Ok(()),
-            other => Err(self.unexpected_reply(other)),
-        }
+        self.send_update(&Request::SubmitFacts(facts.clone()))
     }
 
     /// Queries the daemon's history, which covers the last day by default.
@@ -216,10 +213,7 @@ impl Client {
 
     /// Drains the daemon's host, or lifts the drain if `order` is `None`. Requires root or the daemon's user.
     pub fn drain(&mut self, order: Option<DrainOrder>) -> Result<(), ClientError> {
-        match self.exchange(&Request::Drain(order))? {
-            Reply::Ack => Ok(()),
-            other => Err(self.unexpected_reply(other)),
-        }
+        self.send_update(&Request::Drain(order))
     }
 
     /// Whether the daemon runs on this machine and in this container, and not behind a forwarded or mounted socket.
@@ -291,6 +285,14 @@ impl Client {
             }
         }
         Ok(())
+    }
+
+    /// Sends a request that the daemon only acknowledges.
+    fn send_update(&mut self, request: &Request) -> Result<(), ClientError> {
+        match self.exchange(request)? {
+            Reply::Ack => Ok(()),
+            other => Err(self.unexpected_reply(other)),
+        }
     }
 
     fn io_error(&self, error: io::Error) -> ClientError {

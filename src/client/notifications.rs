@@ -20,19 +20,24 @@ const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) fn spawn_sample_request_listener(
     daemon: DaemonSelector,
     environment: Environment,
-    mut wake: impl FnMut() + Send + 'static,
+    wake: impl FnMut() + Send + 'static,
 ) {
     threads::spawn(move || {
-        loop {
-            let next_attempt = clock::now().after(RECONNECT_INTERVAL);
-            if let Ok(mut subscription) = Subscription::open(&daemon, &environment, SubscriptionTopic::Sample) {
-                while subscription.wait_for_event(DAEMON_SILENCE_TIMEOUT).is_ok_and(|has_event| has_event) {
-                    wake();
-                }
-            }
-            thread::sleep(next_attempt.since(clock::now()));
-        }
+        stay_subscribed(|| Subscription::open(&daemon, &environment, SubscriptionTopic::Sample), wake);
     });
+}
+
+/// Calls `on_event` for each event, and `subscribe` whenever there is no subscription. Never returns.
+pub(crate) fn stay_subscribed(subscribe: impl Fn() -> Result<Subscription, ClientError>, mut on_event: impl FnMut()) {
+    loop {
+        let next_attempt = clock::now().after(RECONNECT_INTERVAL);
+        if let Ok(mut subscription) = subscribe() {
+            while subscription.wait_for_event(DAEMON_SILENCE_TIMEOUT).is_ok_and(|has_event| has_event) {
+                on_event();
+            }
+        }
+        thread::sleep(next_attempt.since(clock::now()));
+    }
 }
 
 /// A connection on which the daemon sends a frame for each event. Events are hints: some can be lost.
@@ -46,10 +51,8 @@ impl Subscription {
         topic: SubscriptionTopic,
     ) -> Result<Self, ClientError> {
         let mut client = Client::connect(daemon, environment)?;
-        match client.exchange(&Request::Subscribe(topic))? {
-            Reply::Ack => Ok(Self(client)),
-            other => Err(client.unexpected_reply(other)),
-        }
+        client.send_update(&Request::Subscribe(topic))?;
+        Ok(Self(client))
     }
 
     /// Subscribes to changes in which of this process's jobs may claim a reservation. When the subscription ends, the

@@ -46,10 +46,7 @@ impl Client {
     /// Withdraws this process's registration of the jobs.
     pub(crate) fn dequeue(&mut self, ids: &[JobId]) -> Result<(), ClientError> {
         for chunk in ids.chunks(JOBS_PER_REQUEST_MAX) {
-            match self.send_queue_request(QueueRequest::Dequeue(process_token(), chunk.to_vec()))? {
-                Reply::Ack => {}
-                other => return Err(self.unexpected_reply(other)),
-            }
+            self.send_update(&Request::Queue(QueueRequest::Dequeue(process_token(), chunk.to_vec())))?;
         }
         Ok(())
     }

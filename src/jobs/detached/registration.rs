@@ -4,21 +4,13 @@
 //! A job's *shape* is a hash that is equal for jobs that the same hosts can serve. Such jobs wait behind each other.
 
 use std::collections::BTreeMap;
-use std::thread;
-use std::time::Duration;
 
 use super::runner_log::RunnerLog;
 use super::submission::SavedDaemonSelector;
-use crate::client::notifications::Subscription;
+use crate::client::notifications::{Subscription, stay_subscribed};
 use crate::client::{Client, QueueError};
 use crate::config::Environment;
 use crate::model::job::{JobId, JobRequest};
-use crate::os::clock;
-
-const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Longer than the daemon keeps a silent connection.
-const DAEMON_SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The jobs that one daemon knows.
 #[derive(Default)]
@@ -78,14 +70,10 @@ impl DaemonRegistration {
 /// restarted and lost the jobs.
 pub(super) fn watch_queue(daemon: &SavedDaemonSelector, environment: &Environment, notify: impl Fn(bool)) {
     let Some(selector) = daemon.selector() else { return };
-    loop {
-        let next_attempt = clock::now().after(RECONNECT_INTERVAL);
-        if let Ok(mut subscription) = Subscription::subscribe_to_queue(&selector, environment) {
-            notify(true);
-            while subscription.wait_for_event(DAEMON_SILENCE_TIMEOUT).is_ok_and(|has_event| has_event) {
-                notify(false);
-            }
-        }
-        thread::sleep(next_attempt.since(clock::now()));
-    }
+    let subscribe = || {
+        let subscription = Subscription::subscribe_to_queue(&selector, environment)?;
+        notify(true);
+        Ok(subscription)
+    };
+    stay_subscribed(subscribe, || notify(false));
 }
