@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use super::exit::Failure;
 use super::host_query::HostQuery;
+use super::render::history::first_mean_value;
 use crate::model::{HistoryQuery, HostHistory, HostName, HostView};
 
 /// A sparkline covers ten minutes.
@@ -62,12 +63,8 @@ impl TrendCache {
 
 /// The load average per core. Converted history has only the running tasks, which omit those that wait for I/O.
 fn load_percent(host: &HostHistory, cores: Option<u32>) -> Option<u16> {
-    match sample(host, "load1_tenths").zip(cores) {
+    match first_mean_value(host, "load1_tenths").zip(cores) {
         Some((tenths, cores)) => Some((f64::from(tenths) * 10.0 / f64::from(cores.max(1))).round() as u16),
-        None => sample(host, "load_percent"),
+        None => first_mean_value(host, "load_percent"),
     }
-}
-
-fn sample(host: &HostHistory, metric: &str) -> Option<u16> {
-    *host.recent.figures.iter().find(|series| series.figure == metric)?.mean.first()?
 }

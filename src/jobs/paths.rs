@@ -52,7 +52,7 @@ fn check_directory(spec: &JobSpec) -> Result<(), JobEnd> {
     })
 }
 
-fn job_variable<'a>(spec: &'a JobSpec, name: &str) -> Option<&'a OsString> {
+pub(super) fn job_variable<'a>(spec: &'a JobSpec, name: &str) -> Option<&'a OsString> {
     spec.variables.iter().rfind(|(key, _)| key == name).map(|(_, value)| value)
 }
 

@@ -42,10 +42,7 @@ pub struct CgroupLimits {
 impl CgroupLimits {
     fn min_per_resource(self, other: Self) -> Self {
         fn min_option<T: Ord>(a: Option<T>, b: Option<T>) -> Option<T> {
-            match (a, b) {
-                (Some(a), Some(b)) => Some(a.min(b)),
-                (a, b) => a.or(b),
-            }
+            a.into_iter().chain(b).min()
         }
 
         Self {

@@ -261,7 +261,8 @@ pub fn format_past_snapshot(hosts: &[HostHistory], cores: impl Fn(&HostName) -> 
     format_plain(&rows)
 }
 
-fn first_mean_value(host: &HostHistory, metric: &str) -> Option<u16> {
+/// The value of `metric` in a snapshot of one time.
+pub(crate) fn first_mean_value(host: &HostHistory, metric: &str) -> Option<u16> {
     host.recent.figures.iter().find(|series| series.figure == metric)?.mean.first().copied()?
 }
 

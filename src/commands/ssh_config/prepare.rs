@@ -19,6 +19,7 @@ use crate::client::HostTable;
 use crate::commands::mpigen::names::share_host_keys;
 use crate::jobs::detached;
 use crate::launch::local::{LocalHost, Work};
+use crate::launch::ssh::alias::failure_from_write_error;
 use crate::launch::ssh::command::{LoginSettings, SshCommand};
 use crate::launch::ssh::effective::{EffectiveConfig, split_paths};
 use crate::launch::ssh::login_error::{LoginError, TOO_MANY_KEYS_HINT, TOO_MANY_KEYS_MESSAGE};
@@ -258,10 +259,7 @@ fn save_unknown_host_keys(
 
     let mut names_by_file: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for (name, (_, key)) in keys {
-        key.append_to_known_hosts().map_err(|error| {
-            let message = format!("cannot change {} ({error})", key.file.display());
-            Failure::new(Exit::Failed, message, "check the permissions and the free disk space")
-        })?;
+        key.append_to_known_hosts().map_err(|error| failure_from_write_error(&key.file, &error))?;
         names_by_file.entry(&key.file).or_default().push(name.as_str());
     }
     for (file, names) in names_by_file {

@@ -102,8 +102,7 @@ fn header_items(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &
 }
 
 pub(super) fn entity_tag(body: &[u8]) -> String {
-    let hash = Sha256::digest(body)[..8].iter().fold(0_u64, |hash, byte| (hash << 8) | u64::from(*byte));
-    format!("\"{hash:016x}\"")
+    format!("\"{}\"", hex::encode(&Sha256::digest(body)[..8]))
 }
 
 /// Favours speed, because every open page polls.

@@ -17,6 +17,7 @@ use crate::jobs::frames::JobSpec;
 use crate::launch::launcher::SshConnection;
 use crate::launch::local::login;
 use crate::launch::ssh::command::SshCommand;
+use crate::launch::ssh::deadline::forbid_prompts;
 use crate::launch::ssh::effective::EffectiveConfig;
 use crate::launch::ssh::reuse::{self, PooledConnection};
 use crate::launch::ssh::unattended::{AGENT_VAR, SshAgentState};
@@ -168,8 +169,7 @@ impl SshTransport {
         }
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         if !self.may_prompt {
-            // BatchMode does not reach the ssh that connects to a jump host.
-            command.env("SSH_ASKPASS_REQUIRE", "force").env("SSH_ASKPASS", "false");
+            forbid_prompts(&mut command);
         }
 
         // On a shared connection, ssh handles even the signals that it inherits as ignored, so they are also blocked.

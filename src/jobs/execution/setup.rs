@@ -142,7 +142,6 @@ fn setup_error_mapper<E: std::fmt::Display>(action: &str) -> impl Fn(E) -> JobEn
 }
 
 fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
-    let job_env_value = |name: &OsStr| spec.variables.iter().rfind(|(key, _)| key == name).map(|(_, value)| value);
     let wrapper = paths::shell_wrapper(spec);
     let mut words = wrapper.iter().map(OsStr::new).chain(spec.command.iter().map(OsString::as_os_str));
     let mut command = if spec.terminal.is_some() {
@@ -171,7 +170,7 @@ fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
     command.args(words).env("PWD", &spec.directory).envs(spec.variables.iter().cloned());
     command.env(JOB_MARKER_VAR, entropy::random_u64().to_string());
     if let Some(missing) =
-        job_env_value("TMPDIR".as_ref()).map(Path::new).filter(|path| path.is_absolute() && !path.is_dir())
+        paths::job_variable(spec, "TMPDIR").map(Path::new).filter(|path| path.is_absolute() && !path.is_dir())
     {
         warn(&format!("TMPDIR {} does not exist; using /tmp", missing.display()));
         command.env("TMPDIR", "/tmp");

@@ -110,11 +110,13 @@ fn read_link_info(dir: &Path) -> Option<Link> {
 /// excludes a bond, VLAN or VXLAN. A `team` is excluded by its lower devices, and an IP tunnel by its `iflink` of 0.
 fn may_be_vm_or_container_link(dir: &Path, uevent: &str, iflink: &str) -> bool {
     let is_virtual = fs::canonicalize(dir).is_ok_and(|path| path.starts_with("/sys/devices/virtual"));
-    let has_lower_device = || {
-        let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();
-        entries.any(|entry| entry.file_name().as_encoded_bytes().starts_with(b"lower_"))
-    };
-    is_virtual && !uevent.contains("DEVTYPE=") && iflink != "0" && !has_lower_device()
+    is_virtual && !uevent.contains("DEVTYPE=") && iflink != "0" && !is_stacked(dir)
+}
+
+/// Whether the interface sends through another one.
+pub(crate) fn is_stacked(interface: &Path) -> bool {
+    let mut entries = fs::read_dir(interface).into_iter().flatten().flatten();
+    entries.any(|entry| entry.file_name().as_encoded_bytes().starts_with(b"lower_"))
 }
 
 #[cfg(test)]

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::{Pid, Uid, User};
+use nix::unistd::Pid;
 use procfs::process::{self as proc, FDTarget};
 
 use super::identity::ProcessIdentity;
+use super::privileges;
 use super::status::read_status;
 use crate::os::clock;
 
@@ -71,8 +72,7 @@ pub fn is_stopped(pid: u32) -> bool {
 /// `ada`, or `user 1000` where the name is not known.
 #[must_use]
 pub fn user_name(uid: u32) -> String {
-    let entry = User::from_uid(Uid::from_raw(uid)).ok().flatten();
-    entry.map_or_else(|| format!("user {uid}"), |user| user.name)
+    privileges::name_of_user(uid).unwrap_or_else(|| format!("user {uid}"))
 }
 
 /// Whether a process exists and is not a zombie. If `/proc` hides it, a zombie counts until its parent reaps it.

@@ -2,9 +2,9 @@
 //! mapper, RAID, bonds, bridges and tunnels repeat its bytes.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::os::net::links::is_stacked;
 use crate::sensors::cgroup::CgroupVersion;
 use crate::sensors::container::Container;
 use crate::sensors::machine::{LocalMachine, read};
@@ -145,10 +145,4 @@ fn is_container_uplink(dir: &Path, name: &str) -> bool {
     // Bridges, bonds, VLANs and VXLANs declare a type.
     let is_plain = read(&interface.join("uevent")).is_none_or(|uevent| !uevent.contains("DEVTYPE="));
     is_ethernet && is_plain && !is_stacked(&interface)
-}
-
-/// Whether the interface sends through another one.
-fn is_stacked(interface: &Path) -> bool {
-    let mut entries = fs::read_dir(interface).into_iter().flatten().flatten();
-    entries.any(|entry| entry.file_name().as_encoded_bytes().starts_with(b"lower_"))
 }

@@ -221,7 +221,7 @@ fn replace_private_file(path: &Path, text: &[u8]) -> io::Result<()> {
     atomic_file::replace(path, text)
 }
 
-fn failure_from_write_error(path: &Path, error: &io::Error) -> Failure {
+pub(crate) fn failure_from_write_error(path: &Path, error: &io::Error) -> Failure {
     let message = format!("cannot change {} ({error})", path.display());
     Failure::new(Exit::Failed, message, "check the permissions and the free disk space")
 }
