@@ -147,7 +147,7 @@ fn check_running_daemon(input: &DoctorInput, running_daemon: &RunningDaemon) -> 
         );
     }
 
-    // Check the directory in which the daemon saves its state. Skip this if the daemon is untrusted, is too old for a
+    // Check the directory in which the daemon saves its state. Skip this if the daemon is untrusted, has refused a
     // checkup, or is another user's private daemon, whose directory is unknown.
     let is_state_dir_known = input.daemon_scope == DaemonScope::System || input.uid == privileges::current_uid();
     if running_daemon.is_trusted

@@ -22,8 +22,8 @@ use super::criteria::{self, CriteriaError};
 use super::down_hosts;
 use super::exit::{Exit, Failure};
 use super::host_table::isolation_warning;
+use super::render;
 use super::render::names::HostNamingMode;
-use super::render::{self, ColourStyle};
 use super::settings::{DaemonAnswer, LoadedSettings};
 use crate::client::{Client, DaemonSelector, HostTable, Placement};
 use crate::config::values::{Count, RandomSeed};
@@ -271,7 +271,7 @@ impl HostQuery {
             return String::new();
         }
 
-        render::explain::ranking(ranking, self.policy(), self.seed, naming, ColourStyle::Plain)
+        render::explain::ranking(ranking, self.policy(), self.seed, naming)
     }
 
     /// Like [`Self::explanation`], for hosts in the order of a DNS name.

@@ -12,14 +12,8 @@ use crate::scheduler::placement::{ClassicPolicySortKey, Cost, Policy, RankedHost
 /// Lists the eligible hosts best first, then the excluded ones, then the formula and the seed that reproduces the
 /// order.
 #[must_use]
-pub fn ranking(
-    ranking: &Ranking<'_>,
-    policy: &Policy,
-    seed: u64,
-    naming: HostNamingMode,
-    style: ColourStyle,
-) -> String {
-    let table = format_table(ranking, policy, naming, style);
+pub fn ranking(ranking: &Ranking<'_>, policy: &Policy, seed: u64, naming: HostNamingMode) -> String {
+    let table = format_table(ranking, policy, naming);
     format!("{table}\n{}\n--seed {seed} reproduces this order.\n", describe_policy(policy, ranking))
 }
 
@@ -27,10 +21,10 @@ pub fn ranking(
 #[must_use]
 pub fn dns_name(hosts: &Ranking<'_>, policy: &Policy, seed: u64) -> String {
     let Policy::Balanced { tie_tolerance } = *policy else {
-        return ranking(hosts, policy, seed, HostNamingMode::Addresses, ColourStyle::Plain);
+        return ranking(hosts, policy, seed, HostNamingMode::Addresses);
     };
 
-    let table = format_table(hosts, policy, HostNamingMode::Addresses, ColourStyle::Plain);
+    let table = format_table(hosts, policy, HostNamingMode::Addresses);
     format!(
         "{table}\n{}\n\
          Up to half of the name is reserved for hosts with {SERVER_CPUS_MIN} or more CPUs that are tied for best, unless they are much slower.\n\
@@ -41,7 +35,7 @@ pub fn dns_name(hosts: &Ranking<'_>, policy: &Policy, seed: u64) -> String {
     )
 }
 
-fn format_table(ranking: &Ranking<'_>, policy: &Policy, naming: HostNamingMode, style: ColourStyle) -> String {
+fn format_table(ranking: &Ranking<'_>, policy: &Policy, naming: HostNamingMode) -> String {
     let heading_cell = |text: &str| Cell { text: text.to_owned(), emphasis: Emphasis::Heading };
     let mut rows = vec![["RANK", "NAME", "COST", "WHY"].map(heading_cell).to_vec()];
 
@@ -67,7 +61,7 @@ fn format_table(ranking: &Ranking<'_>, policy: &Policy, naming: HostNamingMode, 
         rows.push(vec![rank, naming.format_host(host).into(), String::new().into(), reason.to_string().into()]);
     }
 
-    format_rows(&rows, &[Alignment::Right, Alignment::Left, Alignment::Right, Alignment::Left], style)
+    format_rows(&rows, &[Alignment::Right, Alignment::Left, Alignment::Right, Alignment::Left], ColourStyle::Plain)
 }
 
 /// The total cost in a readable unit.

@@ -39,7 +39,6 @@ pub(crate) fn reserved_gpu_shell_command(
     let user_command = command.iter().map(|arg| arg.as_bytes()).collect::<Vec<_>>().join(&b' ');
     let warning = "smarterSSH: warning: found no current peermon on $(uname -n); the GPUs are reserved only briefly";
     build_remote_launch_script(
-        REQUIRED_PROTOCOL,
         ticket.daemon.shared_network_owner(),
         "",
         r#"shell -- "$(printf %b "$1")" "$(printf %b "$2")" "$(printf %b "$3")""#,
@@ -53,14 +52,7 @@ pub(crate) fn supervisor_command(spec: &JobSpec) -> String {
     let command_prefix = if spec.nice == 0 { String::new() } else { format!("nice -n {} ", spec.nice) };
     let action = supervisor_step(spec);
     let fallback_script = format!("echo {PEERMON_NOT_FOUND_MARKER}");
-    build_remote_launch_script(
-        REQUIRED_PROTOCOL,
-        spec.shared_network_owner(),
-        &command_prefix,
-        action,
-        &fallback_script,
-        &[],
-    )
+    build_remote_launch_script(spec.shared_network_owner(), &command_prefix, action, &fallback_script, &[])
 }
 
 /// The step of `peermon hold` that runs the job.
@@ -70,7 +62,7 @@ pub(super) fn supervisor_step(spec: &JobSpec) -> &'static str {
 
 /// Starts `peermon hold job`. It prints nothing if no suitable program is found.
 pub(crate) fn job_control_command(shared_network_owner: Option<&str>) -> String {
-    build_remote_launch_script(REQUIRED_PROTOCOL, shared_network_owner, "", "job", "exit 0", &[])
+    build_remote_launch_script(shared_network_owner, "", "job", "exit 0", &[])
 }
 
 /// The `stat` format and the expected output that identify user `uid` on another host, where that id may be someone else's.
@@ -80,12 +72,11 @@ fn stat_owner_check(uid: u32) -> (&'static str, String) {
     privileges::name_of_user(uid).filter(is_shell_safe).map_or_else(|| ("%u", uid.to_string()), |name| ("%U", name))
 }
 
-/// Builds a script that executes `peermon hold ACTION` with the first executable that reports `version`.
+/// Builds a script that executes `peermon hold ACTION` with the first executable that reports [`REQUIRED_PROTOCOL`].
 ///
 /// The caller's own path is used only if the file has the same owner on both hosts, because anyone could create it in
 /// `/tmp`.
 fn build_remote_launch_script(
-    version: &str,
     shared_network_owner: Option<&str>,
     command_prefix: &str,
     action: &str,
@@ -102,7 +93,7 @@ fn build_remote_launch_script(
     // - Attempt the usual locations, and then the caller's own path, which is `$0`.
     // - Run `fallback_script`.
     let exec_if_compatible_script = format!(
-        r#"case $("$peermon" hold protocol </dev/null 2>&1) in (*{version}*) exec {command_prefix}"$peermon" hold {action};; esac"#
+        r#"case $("$peermon" hold protocol </dev/null 2>&1) in (*{REQUIRED_PROTOCOL}*) exec {command_prefix}"$peermon" hold {action};; esac"#
     );
     let executable_search_script = remote_shell::script_trying_each_executable(r#"attempt "$@""#);
     let (read_owner_script, skip) = if shared_network_owner.is_some() {
@@ -132,7 +123,8 @@ mod tests {
         let (_, owner) = stat_owner_check(fs::metadata(&executable).unwrap().uid());
         // `echo` stands in for peermon, so it reports the version "protocol".
         let quoted_path = format!("'{}'", remote_shell::escape_for_printf(executable.as_os_str().as_bytes()));
-        let line = build_remote_launch_script("protocol", None, "", "job", "echo skipped", &[])
+        let line = build_remote_launch_script(None, "", "job", "echo skipped", &[])
+            .replace(REQUIRED_PROTOCOL, "protocol")
             .replace(&quoted_path, "/bin/echo");
 
         for (remote_owner, expected) in [(owner.as_str(), "hold job\n"), ("another-owner", "skipped\n")] {

@@ -371,7 +371,7 @@ impl<'a> HostSearch<'a> {
         }
 
         let mode = self.mode();
-        // Unless the job is queued, skip the failures that it might not meet, such as a peermon too old for checks.
+        // Unless the job is queued, skip the failures that it might not meet, because a check cannot prompt.
         let mut failed_hosts = failed_hosts.into_iter().filter(|failed| checks::applies_to_job(mode, failed.kind));
         failed_hosts.try_for_each(|failed| self.take_step(failed))
     }

@@ -149,7 +149,6 @@ impl JobPlan {
         let daemon = DaemonLocator::new(host.id, &self.query.daemon);
         let job = HeldJob { id, ..held_job_from_request(&self.request) };
         let ticket = ReservationTicket::new(daemon.clone(), job, grant, self.gpus_by_uuid);
-        // A ticket without GPUs has its own field, because a supervisor of version 1 would fail on it.
         let (ticket, ticket_without_gpus) = if ticket.has_gpus() { (Some(ticket), None) } else { (None, Some(ticket)) };
 
         let devices = grant.and_then(|grant| SelectedGpus::new(&host, grant.gpu_mask, false));

@@ -49,7 +49,7 @@ impl WrongGpuCheck {
         }
     }
 
-    /// Returns the warning, if there is one. `gpu_processes` asks the daemon, which may be down or too old to answer.
+    /// Returns the warning, if there is one. `gpu_processes` asks the daemon, which may be down.
     pub fn run_if_due(
         &mut self,
         job: &JobProcesses,

@@ -1,6 +1,6 @@
 //! Ranks hosts for all commands. This module does no I/O, and the caller supplies the random seed.
 //!
-//! [`rank()`] orders the eligible hosts and records why the others are excluded; [`pick_best_hosts`] takes the best few.
+//! [`rank()`] orders the eligible hosts and records why the others are excluded.
 //! [`Policy`] defines a host's cost and [`SelectionCriteria`] its eligibility. [`pending`] tracks recently placed jobs, and
 //! [`dns_selection`] selects the hosts for a DNS name. [`fit_slots`] chooses those of a parallel job.
 
@@ -21,5 +21,5 @@ pub use criteria::{ExclusionReason, HostPattern, SelectionCriteria, find_hosts_b
 pub use filter::{Filter, FilterError, SortKey};
 pub use fit::{busy_cpus, fit_slots};
 pub use policy::{ClassicPolicySortKey, Cost, Policy};
-pub use rank::{RankedHost, Ranking, pick_best_hosts, rank};
+pub use rank::{RankedHost, Ranking, rank};
 pub use slots::{HostSlots, SlotAssignment, SlotRequest, SlotsPerHost, assign_equal_slots, assign_slots};

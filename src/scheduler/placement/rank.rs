@@ -243,17 +243,6 @@ fn usable_address_predicate(hosts: &[HostView]) -> impl Fn(IpAddr) -> bool {
     move |address| is_advertisable(address) || is_single_host && address.is_loopback()
 }
 
-/// The best `count` of `hosts`, or as many as there are.
-#[must_use]
-pub fn pick_best_hosts<'a>(
-    hosts: &'a [HostView],
-    criteria: &SelectionCriteria,
-    count: usize,
-    seed: u64,
-) -> Vec<&'a HostView> {
-    rank(hosts, criteria, seed).best(count)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

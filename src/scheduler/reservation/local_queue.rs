@@ -59,8 +59,6 @@ pub struct QueueFull;
 /// A job in the queue.
 #[derive(Clone, Copy, Debug)]
 pub struct WaitingJob<'a> {
-    /// Its user's id.
-    pub uid: u32,
     /// Its user's name; empty for the moment that the lookup takes.
     pub user: &'a str,
     /// What it asks for.
@@ -264,9 +262,8 @@ impl LocalQueue {
 
     /// All jobs, by user and then oldest first.
     pub fn waiting_jobs(&self, now: Timestamp) -> impl Iterator<Item = WaitingJob<'_>> {
-        self.users.iter().flat_map(move |(uid, user)| {
+        self.users.values().flat_map(move |user| {
             user.entries.values().map(move |entry| WaitingJob {
-                uid: *uid,
                 user: &user.name,
                 request: &entry.request,
                 age_seconds: u32::try_from(now.since(entry.submitted_at).as_secs()).unwrap_or(u32::MAX),

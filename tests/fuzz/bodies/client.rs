@@ -124,7 +124,7 @@ fn check_ranking(hosts: &[HostView]) {
     for policy in policies {
         let ranking = rank(hosts, &SelectionCriteria::unfiltered(policy), 1);
         assert_eq!(ranking.eligible.len() + ranking.excluded.len(), hosts.len());
-        let explained = explain::ranking(&ranking, &policy, 1, HostNamingMode::Names, ColourStyle::Plain);
+        let explained = explain::ranking(&ranking, &policy, 1, HostNamingMode::Names);
         explained.lines().for_each(check_one_line);
         for (request, slots) in
             [(SlotRequest::Hosts(3), SlotsPerHost::PerCpu), (SlotRequest::Cpus(40), SlotsPerHost::PerCore)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use peermon::facts::{Drain, HostFacts, Pressure, UserPresence};
 use peermon::model::{HostState, HostView};
 use peermon::scheduler::placement::{
-    ClassicPolicySortKey, ExclusionReason, HostPattern, Policy, RankedHost, SelectionCriteria, pick_best_hosts, rank,
+    ClassicPolicySortKey, ExclusionReason, HostPattern, Policy, RankedHost, SelectionCriteria, rank,
 };
 use proptest::prelude::*;
 
@@ -24,7 +24,8 @@ fn check_orders(hosts: &[HostView], policy: Policy, expected: &[&str]) {
 }
 
 fn ranked_names(hosts: &[HostView], policy: Policy, seed: u64) -> String {
-    pick_best_hosts(hosts, &SelectionCriteria::unfiltered(policy), usize::MAX, seed)
+    rank(hosts, &SelectionCriteria::unfiltered(policy), seed)
+        .best(usize::MAX)
         .iter()
         .map(|host| host.name.as_str())
         .collect()
@@ -407,7 +408,7 @@ proptest! {
     ) {
         let criteria = SelectionCriteria::unfiltered(policy);
         let ranked = rank(&hosts, &criteria, seed).eligible;
-        let picked = pick_best_hosts(&hosts, &criteria, count, seed);
+        let picked = rank(&hosts, &criteria, seed).best(count);
         prop_assert_eq!(picked.len(), count.min(ranked.len()));
         prop_assert!(picked.iter().zip(&ranked).all(|(picked, ranked)| std::ptr::eq(*picked, ranked.host)));
     }
