@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use super::History;
 use super::event::EventKind;
+use super::{History, RecordedHostState};
 use crate::model::{HostName, HostView, NodeId};
 
 impl History {
@@ -31,10 +31,13 @@ impl History {
 
     /// Whether `id` holds the history of a host that is dead, and whose name differs from `name` before the domain.
     fn replaces_crashed_host(&self, id: NodeId, name: &HostName) -> bool {
+        self.is_dead(id) && !self.logs[&id].name.short().eq_ignore_ascii_case(name.short())
+    }
+
+    fn is_dead(&self, id: NodeId) -> bool {
         let Some(log) = self.logs.get(&id) else { return false };
         let last_change = log.events().into_iter().rfind(|event| event.state().is_some());
         last_change.is_some_and(|event| event.kind == EventKind::Dead)
-            && !log.name.short().eq_ignore_ascii_case(name.short())
     }
 
     /// The step of the host's latest sample. A host that has been down for a day gets `None`, which sorts first.
@@ -74,6 +77,14 @@ impl History {
                     *id = spare_id;
                 }
                 self.move_host(host.id, spare_id);
+
+                // If a dead host replaces a running one, that one has left. It was usually the same machine under a
+                // temporary name, as during a reinstallation, and restarted too quickly for a sample to show it.
+                let was_running =
+                    self.hosts.get(&spare_id).is_some_and(|ring| ring.is_tracked && ring.state.is_alive());
+                if was_running && old_id.is_some_and(|id| self.is_dead(id)) {
+                    self.change_state(spare_id, RecordedHostState::Left);
+                }
             }
             match old_id {
                 Some(old_id) => self.move_host(old_id, host.id),

@@ -36,7 +36,7 @@ fn history_with_successor(state: HostState, name: &str) -> History {
 }
 
 fn events(history: &History) -> Vec<String> {
-    let events = history.query(time(1_495), &HistoryQuery::Events).events;
+    let events = history.query(time(1_615), &HistoryQuery::Events).events;
     events.iter().map(|event| format!("{} {}", event.name, event.what)).collect()
 }
 
@@ -57,8 +57,20 @@ fn new_host_does_not_inherit_a_crash() {
 #[test]
 fn crashed_host_regains_its_address() {
     let mut history = history_with_successor(HostState::Dead, "laptop");
-    record(&mut history, 1_500..1_510, &[host("node1"), host("node2")]);
-    assert_eq!(events(&history), ["node2 dead", "laptop joined", "node2 back"]);
+    let laptop = HostView { state: HostState::Dead, ..successor("laptop") };
+    record(&mut history, 1_500..1_560, &[host("node1"), laptop]);
+    record(&mut history, 1_560..1_620, &[host("node1"), host("node2")]);
+    assert_eq!(events(&history), ["node2 dead", "laptop joined", "laptop dead", "node2 back"]);
+}
+
+#[test]
+fn temporary_name_raises_no_alarm() {
+    // node2 is reset and reinstalled. It runs under the image's name until it is configured.
+    let mut history = history_with_successor(HostState::Dead, "template");
+    record(&mut history, 1_500..1_620, &[host("node1"), host("node2")]);
+
+    let daemon = daemon(vec![host("node1"), host("node2")], history, time(1_615));
+    run_against(&daemon, "query --output nagios").expect_success();
 }
 
 #[test]
