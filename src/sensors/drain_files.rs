@@ -1,7 +1,6 @@
 //! Reads the files that drain a host: the administrator's drain file and the nologin files.
 
 use std::fs;
-use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 
 use super::machine::LocalMachine;
@@ -27,10 +26,7 @@ impl DrainFile {
         ];
         files.into_iter().find_map(|(file, path)| {
             let modified = u64::try_from(fs::metadata(&path).ok()?.mtime()).unwrap_or(0);
-            let text = match text_file::read(&path) {
-                Err(error) if error.kind() == ErrorKind::InvalidData => error.to_string(),
-                text => text.unwrap_or_default(),
-            };
+            let text = text_file::read_lossy(&path).unwrap_or_default();
             let reason = text.lines().find(|line| !line.trim().is_empty()).unwrap_or("closed").to_owned();
             Some(Self { file, reason, age_seconds: clock::wall_seconds().saturating_sub(modified) })
         })
@@ -58,5 +54,14 @@ mod tests {
         fs::write(root.path().join("etc/peermon/drain"), "\nnew disk\nmore\n").unwrap();
         let drain = DrainFile::find(&machine).unwrap().to_drain(None);
         assert_eq!((drain.author.as_str(), drain.reason.as_str()), ("peermon/drain", "new disk"));
+    }
+
+    #[test]
+    fn latin1_nologin_keeps_its_message() {
+        let root = tempfile::tempdir().unwrap();
+        let machine = LocalMachine::new(root.path(), SystemdSlice::Host);
+        fs::create_dir_all(root.path().join("etc")).unwrap();
+        fs::write(root.path().join("etc/nologin"), b"Wartung bis 14 Uhr\nGr\xfc\xdfe\n").unwrap();
+        assert_eq!(DrainFile::find(&machine).unwrap().reason, "Wartung bis 14 Uhr");
     }
 }
