@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
 
 use super::streams::{Streams, write_flushed};
+use crate::jobs::execution::log;
 use crate::model::HostName;
 use crate::os::blocking::Blocking;
 
@@ -68,6 +69,12 @@ impl Writer {
         }
 
         let _guard = OUTPUT_LOCK.lock().expect("a panic ends the process");
+        // The ranks of a detached job go on after a write error, which the log records.
+        if log::file().is_some() {
+            log::write(bytes);
+            return Ok(());
+        }
+
         if self.to_stderr {
             write_flushed(Blocking(io::stderr().lock()), bytes)
         } else {

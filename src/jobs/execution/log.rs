@@ -68,7 +68,7 @@ pub(crate) fn mark_start() {
 }
 
 /// The log of a job that is or will be detached.
-pub(super) fn file() -> Option<&'static File> {
+pub(crate) fn file() -> Option<&'static File> {
     LOG.get().map(|log| &log.file)
 }
 
@@ -92,7 +92,7 @@ pub(crate) fn write_notice(text: &str) {
 }
 
 /// Appends the job's output to the log, if there is one.
-pub(super) fn write(bytes: &[u8]) {
+pub(crate) fn write(bytes: &[u8]) {
     if let Err(error) = append(bytes) {
         record_gap(&error);
     }
@@ -144,6 +144,7 @@ fn sync() -> io::Result<()> {
 /// Syncs the log, and adds any write error to the message of `end`. The error turns a success into a failure, unless the
 /// user has deleted the log. A failed job without such an error gets a remark if its Kerberos ticket has expired.
 pub(crate) fn finish(end: &mut EndRecord) {
+    let _ = mark_gap();
     let _ = sync();
 
     if end.state == JobState::Done && FIRST_ERROR.get().is_some() && !is_deleted() {

@@ -39,6 +39,23 @@ ends_with 0 "$(on 2 peermon rerun $id)"
 }
 
 #[test]
+fn ranks_outlast_full_log_disk() {
+    check(
+        r#"
+start_ada_network 0 0
+mkdir small && on 2 mount -t tmpfs -o size=64k,uid=2000 tmpfs "$PWD/small"
+id=$(submit -n 2 --retries 1 --log small/log -- sh -c 'seq 100000; exec ./job')
+eventually has_ranks $id
+touch finish
+exits 125 'failed: the log is incomplete: No space left' on 2 peermon wait --timeout 50 $id
+same "$(job_field 2 $id exit_code)" 0
+eventually has_no 'hold runner'
+same "$(job_count)" 1
+"#,
+    );
+}
+
+#[test]
 fn unwanted_or_complete_log_fails_nothing() {
     check(
         r#"

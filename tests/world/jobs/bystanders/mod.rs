@@ -41,6 +41,11 @@ fn cancellation_by_root_stays_in_batch() {
 }
 
 #[test]
+fn wait_all_counts_cancellation_by_root() {
+    run("wait_all_counts_cancellation_by_root");
+}
+
+#[test]
 fn root_hears_of_queue_that_ignores_it() {
     run("root_hears_of_queue_that_ignores_it");
 }

@@ -213,6 +213,19 @@ cancellation_by_root_stays_in_batch() {
     ada 1 wait s
 }
 
+wait_all_counts_cancellation_by_root() {
+    start_group 0
+    local id
+    id=$(ada 1 run --detach --name s -- sh -c 'touch ready; exec sleep 900')
+    eventually test -e /home/ada/ready
+    eventually lists s:running on 3 peermon jobs --all
+    exits 0 'cancelled 1 job' on 3 peermon cancel "$id"
+    eventually lists s:cancelled ada 1 jobs
+
+    exits 143 'by an administrator' ada 1 wait --all
+    ada 1 wait --all
+}
+
 # Like the runner of an older release, this one sees none of root's requests.
 root_hears_of_queue_that_ignores_it() {
     start_group 0

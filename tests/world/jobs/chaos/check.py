@@ -279,9 +279,7 @@ def is_state_true(history, job):
         case "done":
             return job.status == 0 and len(statuses) >= job.host_count and set(statuses) == {0}
         case "failed" if job.runs:
-            # A full disk stops a job on several hosts, whose coordinator writes the log. Any other job runs to its end.
-            was_stopped = job.host_count > 1 and job.status == 125
-            has_lost_log = job.is_detached and (was_stopped or (job.status == 0 and set(statuses) == {0}))
+            has_lost_log = job.is_detached and job.status == 0 and set(statuses) == {0}
             return (
                 (job.status != 0 and job.status in statuses)
                 or (has_lost_log and history.had(["no_space"], ["/mnt/project"], job.runs[0].start, job.ended))
