@@ -52,6 +52,8 @@ pub struct FormatTraits {
     pub uses_colon_separator: bool,
     /// The launcher logs in to its hosts.
     pub needs_logins: bool,
+    /// The launcher also logs in to the host on which it runs.
+    pub needs_local_login: bool,
     /// The launcher only passes the names to ssh. Other launchers resolve them too, or do not run ssh.
     pub passes_names_to_ssh: bool,
 }
@@ -98,6 +100,7 @@ impl HostfileFormat {
             needs_node_names: false,
             uses_colon_separator: false,
             needs_logins: true,
+            needs_local_login: false,
             passes_names_to_ssh: false,
         };
         match self {
@@ -113,12 +116,18 @@ impl HostfileFormat {
             Self::Intel => FormatTraits { uses_colon_separator: true, ..usual },
             Self::Slurm => FormatTraits { needs_node_names: true, needs_logins: false, ..usual },
             Self::Pbs => usual,
-            Self::Hosts | Self::Ray | Self::Dask => FormatTraits { has_slots: false, ..usual },
-            Self::DeepSpeed => FormatTraits { defaults_to_gpu_slots: true, needs_gpu_selection: true, ..usual },
+            Self::Hosts => FormatTraits { has_slots: false, ..usual },
+            Self::Ray | Self::Dask => FormatTraits { has_slots: false, needs_local_login: true, ..usual },
+            Self::DeepSpeed => FormatTraits {
+                defaults_to_gpu_slots: true,
+                needs_gpu_selection: true,
+                needs_local_login: true,
+                ..usual
+            },
             Self::Torchrun => {
                 FormatTraits { defaults_to_gpu_slots: true, needs_equal_slots: true, needs_logins: false, ..usual }
             }
-            Self::Parallel => FormatTraits { passes_names_to_ssh: true, ..usual },
+            Self::Parallel => FormatTraits { needs_local_login: true, passes_names_to_ssh: true, ..usual },
         }
     }
 

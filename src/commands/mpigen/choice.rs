@@ -20,13 +20,18 @@ use crate::scheduler::placement::{
 const TMP_FREE_BYTES_MIN: u64 = 10 << 20;
 
 /// The reasons for which a launcher cannot use a host that is otherwise eligible.
-pub(super) const OBSTACLES: [ExclusionReason; 2] = [ExclusionReason::SshdDown, ExclusionReason::TmpFull];
+const OBSTACLES: [ExclusionReason; 3] =
+    [ExclusionReason::SshdDown, ExclusionReason::TmpFull, ExclusionReason::LoginFailed];
+
+const RECHECK_ADVICE: &str = "; 'peermon ssh-config prepare' checks again";
 
 /// The size and shape of a job.
 pub(super) struct Job {
     pub request: SlotRequest,
     pub slots: SlotsPerHost,
     pub format: HostfileFormat,
+    /// Whether `--wait` was given.
+    pub waits: bool,
 }
 
 impl Job {
@@ -70,6 +75,7 @@ impl Job {
         let refusing = refusing_hosts(query, table);
         exclude_untrusted_host_names(query, ranking, console);
         self.exclude_unusable_hosts(query, table, ranking);
+        self.exclude_refusing_hosts(&refusing, table, ranking);
         refusals::demote_refusing_hosts(&refusing, ranking, None);
         if self.is_fitted(query) {
             let assignment = fit_slots(&ranking.eligible, self.request, self.slots, &refusing);
@@ -86,9 +92,11 @@ impl Job {
         assignment
     }
 
-    /// Why the launcher cannot start processes on `host`. It needs no login on this host, and only Open MPI needs `/tmp`.
-    fn obstacle(&self, host: &HostView, table: &HostTable) -> Option<ExclusionReason> {
-        if self.format.traits().needs_logins && host.id != table.own && lacks_sshd(host) {
+    /// Why the launcher cannot start processes on `host`, according to that host's report.
+    pub fn obstacle(&self, host: &HostView, table: &HostTable) -> Option<ExclusionReason> {
+        let traits = self.format.traits();
+        let needs_sshd = if host.id == table.own { traits.needs_local_login } else { traits.needs_logins };
+        if needs_sshd && lacks_sshd(host) {
             return Some(ExclusionReason::SshdDown);
         }
 
@@ -96,9 +104,16 @@ impl Job {
         (is_tmp_full && self.format.is_for_open_mpi()).then_some(ExclusionReason::TmpFull)
     }
 
-    /// Excludes the hosts that have an obstacle. If all have one, they are kept, except under `--strict`.
+    /// Excludes the hosts that have an obstacle. If all have one, they are kept, except under `--strict` or if `--wait`
+    /// can wait for a usable host.
     fn exclude_unusable_hosts(&self, query: &HostQuery, table: &HostTable, ranking: &mut Ranking<'_>) {
-        let has_usable_host = ranking.eligible.iter().any(|ranked| self.obstacle(ranked.host, table).is_none());
+        let is_usable = |host: &HostView| self.obstacle(host, table).is_none();
+        let has_usable_host = if self.waits {
+            let mut workers = table.hosts.iter().filter(|host| host.state.is_available() && !host.collector);
+            workers.any(|host| is_usable(host) && query.could_become_eligible(host, table))
+        } else {
+            ranking.eligible.iter().any(|ranked| is_usable(ranked.host))
+        };
         if !has_usable_host && !query.is_strict() {
             return;
         }
@@ -108,17 +123,13 @@ impl Job {
         }
     }
 
-    /// Lists those of `hosts` that have an obstacle, as in `node3, node4 (without sshd)`. `None` if there are none.
-    pub fn describe_obstacles(&self, hosts: &[&HostView], table: &HostTable) -> Option<String> {
-        let mut groups = Vec::new();
-        for reason in &OBSTACLES {
-            let mut affected = hosts.to_vec();
-            affected.retain(|host| self.obstacle(host, table).as_ref() == Some(reason));
-            if !affected.is_empty() {
-                groups.push(format!("{} ({})", list_names(&affected), reason.short_label()));
-            }
+    /// Excludes the `refusing` hosts, unless they are all that need a login. The cause is then probably the user's key,
+    /// which may have been loaded since.
+    fn exclude_refusing_hosts(&self, refusing: &[NodeId], table: &HostTable, ranking: &mut Ranking<'_>) {
+        let mut remote_ids = ranking.eligible.iter().map(|ranked| ranked.host.id).filter(|id| *id != table.own);
+        if self.format.traits().needs_logins && remote_ids.any(|id| !refusing.contains(&id)) {
+            ranking.exclude(&ExclusionReason::LoginFailed, |host| refusing.contains(&host.id));
         }
-        (!groups.is_empty()).then(|| groups.join(" and "))
     }
 
     /// Takes the first of `hosts` that meet the request, whether or not they are idle.
@@ -128,6 +139,22 @@ impl Job {
         }
         assign_slots(hosts, self.request, self.slots)
     }
+}
+
+/// Lists those of `hosts` whose reason is an obstacle, as in `node3, node4 (without sshd)`. `None` if there are none.
+pub(super) fn describe_obstacles(hosts: &[(&HostView, ExclusionReason)]) -> Option<String> {
+    let mut groups = Vec::new();
+    for obstacle in &OBSTACLES {
+        let affected: Vec<&HostView> =
+            hosts.iter().filter(|(_, reason)| reason == obstacle).map(|(host, _)| *host).collect();
+        if affected.is_empty() {
+            continue;
+        }
+
+        let advice = if *obstacle == ExclusionReason::LoginFailed { RECHECK_ADVICE } else { "" };
+        groups.push(format!("{} ({}){advice}", list_names(&affected), obstacle.short_label()));
+    }
+    (!groups.is_empty()).then(|| groups.join(" and "))
 }
 
 fn move_to_front(assignment: &SlotAssignment<'_>, ranking: &mut Ranking<'_>) {
@@ -147,7 +174,7 @@ pub(super) fn warn_if_logins_fail(hosts: &[&HostView], query: &HostQuery, table:
     let refusing: Vec<&HostView> = hosts.iter().copied().filter(|host| refusing_ids.contains(&host.id)).collect();
     if !refusing.is_empty() {
         console.warn(format_args!(
-            "{} recently refused your login, but too few other hosts are eligible; 'peermon ssh-config prepare' checks again",
+            "{} recently refused your login, but too few other hosts are eligible{RECHECK_ADVICE}",
             list_names(&refusing)
         ));
     }

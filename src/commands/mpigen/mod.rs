@@ -31,7 +31,7 @@ use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::plain_logins::PlainLogins;
 use crate::model::HostView;
 use crate::os::fs::atomic_file;
-use crate::scheduler::placement::{HostSlots, Policy, Ranking, SlotAssignment, SlotRequest, SlotsPerHost};
+use crate::scheduler::placement::{HostSlots, Policy, SlotAssignment, SlotRequest, SlotsPerHost};
 use args::{MpigenArgs, SlotsArg};
 use choice::Job;
 
@@ -138,7 +138,7 @@ fn describe_job(args: &MpigenArgs, query: &mut HostQuery) -> Result<Job, Failure
         // The work runs on the GPUs, so a faster CPU does not make a host better.
         query.ignore_clocks();
     }
-    Ok(Job { request, slots, format })
+    Ok(Job { request, slots, format, waits: args.wait.is_some() })
 }
 
 /// Makes the final choice, explains it, and fails or warns if it falls short.
@@ -159,10 +159,13 @@ fn choose_hosts<'a>(
         );
     }
 
-    query.check_enough_hosts(&ranking, host_table, job.host_count())?;
+    query.check_enough_hosts(&ranking, host_table, None)?;
     if missing_count > 0 {
-        let shortfall = describe_shortfall(&slots_by_host, missing_count, job.request);
-        let message = shortfall + &describe_omissions(job, &ranking, host_table);
+        let mut message = describe_shortfall(&slots_by_host, missing_count, job.request);
+        if let Some(hosts) = choice::describe_obstacles(&ranking.excluded) {
+            message = format!("{message}; omitted {hosts}");
+        }
+
         if args.exact && job.format.traits().has_slots {
             return Err(Failure::new(Exit::Partial, message, "lower -n, or wait for more hosts with --wait"));
         }
@@ -174,7 +177,8 @@ fn choose_hosts<'a>(
 
     let rows: Vec<&HostView> = slots_by_host.iter().map(|host_slots| host_slots.host).collect();
     choice::warn_if_logins_fail(&rows, query, host_table, console);
-    if let Some(hosts) = job.describe_obstacles(&rows, host_table) {
+    let unusable: Vec<_> = rows.iter().filter_map(|host| Some((*host, job.obstacle(host, host_table)?))).collect();
+    if let Some(hosts) = choice::describe_obstacles(&unusable) {
         console.warn(format_args!("no host is usable, so the job will probably fail on {hosts}"));
     }
 
@@ -301,13 +305,6 @@ fn describe_shortfall(slots_by_host: &[HostSlots<'_>], missing_count: u32, reque
         }
     };
     format!("only {available} of {requested} {unit} are available")
-}
-
-/// A clause that names the hosts which were excluded only because the launcher cannot use them.
-fn describe_omissions(job: &Job, ranking: &Ranking<'_>, table: &HostTable) -> String {
-    let unusable = ranking.excluded.iter().filter(|(_, reason)| choice::OBSTACLES.contains(reason));
-    let hosts: Vec<&HostView> = unusable.map(|(host, _)| *host).collect();
-    job.describe_obstacles(&hosts, table).map_or_else(String::new, |hosts| format!("; omitted {hosts}"))
 }
 
 fn failure_from_write_error(path: &Path, error: &io::Error) -> Failure {

@@ -217,6 +217,8 @@ pub enum ExclusionReason {
     SshdDown,
     /// `mpigen` only: Open MPI cannot create its files in `/tmp`.
     TmpFull,
+    /// `mpigen` only: the user's last login there failed recently.
+    LoginFailed,
     /// `ssh` only: its name does not match `[ssh] names`.
     UntrustedName,
     /// `--wait`: other requests are ahead in the queue.
@@ -248,6 +250,7 @@ impl ExclusionReason {
             Self::OtherNetwork => "in other networks",
             Self::SshdDown => "without sshd",
             Self::TmpFull => "with a full /tmp",
+            Self::LoginFailed => "with a failed login",
             Self::UntrustedName => "not in [ssh] names",
             Self::QueuedBehindOthers => "not reserved for this request",
         }
@@ -280,6 +283,7 @@ impl fmt::Display for ExclusionReason {
             Self::OtherNetwork => "its address is outside valid_ips and this host's networks (see --only-network)",
             Self::SshdDown => "its sshd is down",
             Self::TmpFull => "its /tmp is full",
+            Self::LoginFailed => "your login failed recently; 'peermon ssh-config prepare' checks again",
             Self::UntrustedName => "its name does not match [ssh] names",
             Self::QueuedBehindOthers => "not needed, or reserved for an earlier request",
         };

@@ -322,7 +322,7 @@ fn host_shortage_warns_by_default_and_fails_if_strict() {
     assert!(outcome.stderr.contains("warning: only 3 of 9 hosts are available"), "{outcome:?}");
     assert_eq!(fs::read_to_string(&file).unwrap(), with_addresses("node1\nnode2\nnode3\n"));
     fs::write(&file, "old").unwrap();
-    check_failure(&run("mpigen -n 9 --strict hosts"), 5, "3 hosts, fewer than -n 9", "--strict");
+    check_failure(&run("mpigen -n 9 --strict hosts"), 5, "only 3 of 9 hosts", "--strict");
     check_failure(&run("mpigen -n 90 -q -x --strict hosts"), 5, "only 28 of 90 CPUs", "--strict");
     assert_eq!(fs::read_to_string(&file).unwrap(), "old");
 }
