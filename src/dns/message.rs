@@ -59,17 +59,6 @@ impl AddressChange {
     pub fn addresses(&self) -> impl Iterator<Item = &IpAddr> {
         self.old_addresses.union(&self.new_addresses)
     }
-
-    /// The update that restores the old addresses, with the given `ttl`.
-    #[must_use]
-    pub fn reversed(&self, ttl: u32) -> Self {
-        Self {
-            owner: self.owner.clone(),
-            old_addresses: self.new_addresses.clone(),
-            new_addresses: self.old_addresses.clone(),
-            ttl,
-        }
-    }
 }
 
 /// The record types that peermon manages.

@@ -114,7 +114,7 @@ fn update(
     }
 
     let ranking = rank_publishable_hosts(&mut options, query, &table, console)?;
-    if ranking.eligible.is_empty() && night::have_workers_shut_down(query, &table) {
+    if ranking.eligible.is_empty() && night::have_workers_stopped(query, &table) {
         return Ok(night::keep_records(&options.owner, console));
     }
     check_enough_hosts(&options, query, &ranking, &table)?;
@@ -193,7 +193,7 @@ fn check_zone(owner: &OwnerName, dns_client: &mut DnsClient, console: &Console) 
 }
 
 /// Updates the records if they differ from the selection. If another updater gets there first, reads the records and
-/// chooses the hosts again, for one more attempt. If the name has changed, returns the update that would undo that.
+/// chooses the hosts again, for one more attempt. If this run changed the name, returns the update that would undo that.
 ///
 /// The server applies the update only if the name has the addresses last read. If those come from a wildcard, or must
 /// not be replaced, it is told to require that the name itself has no addresses.
@@ -208,7 +208,7 @@ fn update_dns_records(
 ) -> Result<Option<AddressChange>, Failure> {
     let to_failure = |error: DnsError| dns_failure(&error);
     let mut is_wildcard = false;
-    let mut previous_attempt = None;
+    let mut previous_addresses = None;
     let mut attempts = 0;
     loop {
         daemon_health(table)
@@ -221,9 +221,10 @@ fn update_dns_records(
         if current_records.has_addresses_and_ttl(&after, options.ttl) {
             // Nothing needs to change. After a failed attempt, still report the change: either another updater made the
             // same one, or the reply to ours was lost.
-            let Some((before, undo)) = previous_attempt else { return Ok(None) };
-            console.notice(change_summary(options, &before, &after, ranking));
-            return Ok(Some(AddressChange { old_addresses: after, ..undo }));
+            if let Some(before) = previous_addresses {
+                console.notice(change_summary(options, &before, &after, ranking));
+            }
+            return Ok(None);
         }
 
         if attempts == 0 {
@@ -247,10 +248,14 @@ fn update_dns_records(
             new_addresses: after,
             ttl: options.ttl,
         };
-        let undo = change.reversed(current_records.ttls.first().copied().unwrap_or(options.ttl));
         if dns_client.apply_address_change(&change).map_err(|error| update_failure(&error, &change))? {
             console.notice(change_summary(options, &current_records.addresses, &change.new_addresses, ranking));
-            return Ok(Some(undo));
+            return Ok(Some(AddressChange {
+                owner: change.owner,
+                old_addresses: change.new_addresses,
+                new_addresses: change.old_addresses,
+                ttl: current_records.ttls.first().copied().unwrap_or(options.ttl),
+            }));
         }
 
         let latest_records = dns_client.read_addresses(&options.owner).map_err(to_failure)?;
@@ -264,7 +269,7 @@ fn update_dns_records(
 
         // If the prerequisite failed although the records are unchanged, they come from a wildcard (RFC 4592).
         is_wildcard = latest_records == current_records;
-        previous_attempt = Some((std::mem::replace(&mut current_records, latest_records).addresses, undo));
+        previous_addresses = Some(std::mem::replace(&mut current_records, latest_records).addresses);
         attempts += 1;
     }
 }

@@ -32,7 +32,7 @@ pub(super) fn run(
     }
 
     let ranking = super::rank_publishable_hosts(&mut options, query, &table, console)?;
-    if ranking.eligible.is_empty() && night::have_workers_shut_down(query, &table) {
+    if ranking.eligible.is_empty() && night::have_workers_stopped(query, &table) {
         return Ok(night::keep_records(&options.owner, console));
     }
     check_enough_hosts(&options, query, &ranking, &table, console)?;

@@ -1,9 +1,11 @@
-//! A lab without workers is a failure, unless they have shut down cleanly.
+//! A lab without workers is a failure, unless they have shut down cleanly or been drained.
 
+use peermon::facts::{Drain, HEALTH_DRAIN_AUTHOR, SHUTDOWN_DRAIN_AUTHOR};
 use peermon::model::{DaemonStatus, HostState, HostView};
 use peermon::wire::client::HostTable;
 
 use crate::command::Outcome;
+use crate::rows::with_facts;
 use crate::support::dns_update::{Updater, lab_host};
 use crate::support::fake_daemon::{status, table};
 use crate::support::fake_name_server::{Behavior, FakeServer};
@@ -11,6 +13,13 @@ use crate::support::fake_name_server::{Behavior, FakeServer};
 /// A host that was last heard `minutes` ago.
 fn down(number: u8, state: HostState, minutes: u64) -> HostView {
     HostView { state, age_hundredths: minutes * 6000, ..lab_host(number, 0.0) }
+}
+
+/// A host that `author` drained `minutes` ago.
+fn drained(number: u8, author: &str, minutes: u64) -> HostView {
+    let host = HostView { not_offered: true, uptime_seconds: Some(86_400), ..lab_host(number, 0.0) };
+    let drain = Drain::new(author, "repair", minutes * 60, host.uptime_seconds);
+    with_facts(host, |facts| drain.add_to_facts(facts))
 }
 
 /// The table of a collector.
@@ -46,12 +55,26 @@ fn clean_night_is_silent() {
 }
 
 #[test]
+fn drained_lab_is_silent() {
+    for workers in [
+        [drained(2, "ada", 1), drained(3, "ada", 1)],
+        [drained(2, SHUTDOWN_DRAIN_AUTHOR, 1), down(3, HostState::Dead, 9)],
+        [drained(2, "ada", 600), down(3, HostState::Left, 1)],
+    ] {
+        let outcome = run(lab(&workers), status(), "").expect_success();
+        assert_eq!(outcome.stdout + &outcome.stderr, "", "{workers:?}");
+    }
+}
+
+#[test]
 fn other_empty_labs_fail() {
     let left = down(2, HostState::Left, 2);
     let unavailable = HostView { not_offered: true, age_hundredths: 20_000, ..lab_host(3, 0.0) };
     for (table, options) in [
         (lab(&[left.clone(), down(3, HostState::Dead, 1)]), ""),
         (lab(&[left.clone(), unavailable]), ""),
+        (lab(&[drained(2, "ada", 600), down(3, HostState::Dead, 1)]), ""),
+        (lab(&[left.clone(), drained(3, HEALTH_DRAIN_AUTHOR, 1)]), ""),
         (lab(&[left.clone(), lab_host(3, 0.0)]), "--min 2"),
         (lab(&[lab_host(3, 0.0)]), "--exclude node3"),
         (HostTable { isolated: true, ..lab(&[left]) }, ""),
