@@ -123,11 +123,12 @@ impl Job {
         }
     }
 
-    /// Excludes the `refusing` hosts, unless they are all that need a login. The cause is then probably the user's key,
-    /// which may have been loaded since.
+    /// Excludes a host if it alone refused the user's login, and another can take its place. Otherwise the cause is
+    /// probably the user's key, which may have been loaded since.
     fn exclude_refusing_hosts(&self, refusing: &[NodeId], table: &HostTable, ranking: &mut Ranking<'_>) {
         let mut remote_ids = ranking.eligible.iter().map(|ranked| ranked.host.id).filter(|id| *id != table.own);
-        if self.format.traits().needs_logins && remote_ids.any(|id| !refusing.contains(&id)) {
+        let is_hosts_fault = refusing.len() == 1 && remote_ids.any(|id| !refusing.contains(&id));
+        if self.format.traits().needs_logins && is_hosts_fault {
             ranking.exclude(&ExclusionReason::LoginFailed, |host| refusing.contains(&host.id));
         }
     }

@@ -72,7 +72,7 @@ fn host_file_waits_for_host_with_sshd() {
 
 #[test]
 fn host_file_omits_refusing_host() {
-    let hosts = ["node1", "node2", "node3"].map(|name| host_with_load(name, 0.0, 4, 8));
+    let hosts = ["node1", "node2", "node3", "node4"].map(|name| host_with_load(name, 0.0, 4, 8));
     let daemon = FakeDaemon::with_hosts(hosts.to_vec());
     let sandbox = Sandbox::new();
     let refusals = sandbox.home.path().join(".local/state/peermon/refused");
@@ -82,13 +82,13 @@ fn host_file_omits_refusing_host() {
 
     refuse(&hosts[1]).unwrap();
     let one = sandbox.run_against(&daemon, "mpigen -I -n 20 -").expect_success();
-    assert!(one.stdout.lines().count() == 2 && !one.stdout.contains(&hosts[1].address.to_string()), "{one:?}");
+    assert!(one.stdout.lines().count() == 3 && !one.stdout.contains(&hosts[1].address.to_string()), "{one:?}");
     assert!(one.stderr.contains("omitted node2") && one.stderr.contains("ssh-config prepare"), "{one:?}");
 
-    // A key that was not loaded fails everywhere.
+    // If a key was not loaded, a submission gives up after two hosts.
     refuse(&hosts[2]).unwrap();
     let all = sandbox.run_against(&daemon, "mpigen -I -n 20 -").expect_success();
-    assert!(all.stdout.lines().count() == 3 && all.stderr.contains("refused your login"), "{all:?}");
+    assert!(all.stdout.lines().count() == 4 && all.stderr.contains("refused your login"), "{all:?}");
 }
 
 #[test]
