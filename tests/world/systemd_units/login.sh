@@ -46,6 +46,16 @@ follow_hint daemon -c
 login_leaves active
 as_ada peermon query --self --all --json | grep '"collector":true'
 
+# The host's name gains its domain, and loses it.
+name=$(uname -n)
+for next in "$name.cs.example.edu" "$name"; do
+    systemctl stop ada
+    rm -rf "/run/ada/.local/state/peermon/$next"
+    hostname "$next"
+    login_leaves active
+    as_ada peermon query --self --all --json | grep '"collector":true'
+done
+
 mkdir /etc/peermon
 login_leaves inactive
 set +x
