@@ -3,6 +3,7 @@
 //! `install.sh --user` writes its daemon's client port to that file. It also records the hosts on which it ran. On any
 //! other host, clients can then ignore that port, which would hide the system daemon.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::path::PathBuf;
 
@@ -36,7 +37,8 @@ pub(super) fn is_port_for_other_hosts(environment: &Environment, port: Port) -> 
         && nfs::read_dir(&hosts).into_iter().flatten().flatten().any(has_port)
 }
 
-/// Whether the installer or a private daemon has run on this host. The user's systemd unit starts nowhere else.
+/// Whether the installer or a private daemon has run under this host's present name, so that the user's systemd unit
+/// can start.
 pub(crate) fn has_run_on_this_host(environment: &Environment) -> bool {
     let record = environment.data_folder.as_ref().map(|data| data.join(HOSTS_DIRECTORY));
     let mut state_files = environment.host_state_folder.iter().flat_map(fs::read_dir).flatten().flatten();
@@ -54,7 +56,12 @@ pub(crate) fn collector_marker(environment: &Environment, port: Port) -> Option<
 
 /// Whether the installer set up a private daemon with `port` on this host.
 pub(crate) fn has_port_on_this_host(environment: &Environment, port: Port) -> bool {
+    has_port_on_host(environment, port, &gethostname().unwrap_or_default())
+}
+
+/// The same for any host that shares this home.
+pub(crate) fn has_port_on_host(environment: &Environment, port: Port, host_name: &OsStr) -> bool {
     let Some(data) = &environment.data_folder else { return false };
-    let file = data.join(HOSTS_DIRECTORY).join(gethostname().unwrap_or_default());
+    let file = data.join(HOSTS_DIRECTORY).join(host_name);
     fs::read_to_string(file).is_ok_and(|text| text.trim() == port.to_string())
 }

@@ -115,6 +115,16 @@ fn history_and_drains_last_until_purge() {
     }
 }
 
+#[test]
+fn purge_includes_former_hosts_of_shared_home() {
+    let Some(lab) = SshLab::new(2, Homes::Shared) else { return };
+    lab.stdout_as("ada", "peermon net up node1 node2 && peermon net down node2");
+    lab.stdout_on(2, &format!("test -s {RUNTIME_DIR}/{CLIENT_PORT}.history"));
+
+    lab.stdout_as("ada", "peermon net down --purge");
+    lab.stdout_on(2, &format!("test ! -e {RUNTIME_DIR}"));
+}
+
 /// Makes a host look as if another version had deployed it: the executable and the daemon's record both report
 /// `version`.
 fn fake_version(lab: &SshLab, host: usize, version: &str) {

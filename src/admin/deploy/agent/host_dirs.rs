@@ -18,9 +18,9 @@ use crate::admin::deploy::ports::Ports;
 use crate::admin::deploy::protocol::{DeployedDaemon, StatusSummary};
 use crate::admin::deploy::store::DataDir;
 use crate::client::{Client, ClientError, DaemonLocation, DaemonSelector, Port};
-use crate::config::Environment;
 use crate::config::deployment::PID_AND_PORTS_FILE;
 use crate::config::paths::RuntimeDirs;
+use crate::config::{Environment, user_install};
 use crate::model::DaemonStatus;
 use crate::os::fs::{atomic_file, lock};
 use crate::os::process::privileges;
@@ -158,9 +158,10 @@ impl HostDirs {
         self.remove_files(client_port, &RUNTIME_EXTENSIONS);
     }
 
-    /// Also removes its history and drain.
+    /// Also removes the history and the drains.
     pub fn remove_all_files(&self, client_port: Port) {
         self.remove_files(client_port, &[&RUNTIME_EXTENSIONS[..], &STATE_EXTENSIONS].concat());
+        remove_state_in_shared_home(client_port);
     }
 
     /// The files of the port stay if another daemon holds their lock.
@@ -173,15 +174,34 @@ impl HostDirs {
                 }
             }
             let _ = fs::remove_file(dir.join(PID_AND_PORTS_FILE));
-            let _ = fs::remove_dir(dir);
+            remove_empty_dirs(dir);
+        }
+    }
+}
 
-            // Remove the two parents too (normally `~/.local/state/peermon` and `~/.local/state`) if they are empty.
-            // Other hosts with the same home may still use them.
-            if let Some(parent) = dir.parent().filter(|parent| parent.ends_with("peermon")) {
-                for dir in parent.ancestors().take(2) {
-                    let _ = fs::remove_dir(dir);
-                }
-            }
+/// Removes the port's history and drain under every host name in this home, because no request reaches a host that has
+/// left the network or changed its name. A host on which `install.sh --user` has that port keeps them.
+fn remove_state_in_shared_home(client_port: Port) {
+    let environment = Environment::of_process();
+    let parent = environment.host_state_folder.as_deref().and_then(Path::parent);
+    for host_dir in parent.into_iter().flat_map(fs::read_dir).flatten().flatten() {
+        if user_install::has_port_on_host(&environment, client_port, &host_dir.file_name()) {
+            continue;
+        }
+        for extension in STATE_EXTENSIONS {
+            let _ = fs::remove_file(host_dir.path().join(format!("{client_port}.{extension}")));
+        }
+        remove_empty_dirs(&host_dir.path());
+    }
+}
+
+/// Removes a runtime directory and its two parents (normally `~/.local/state/peermon` and `~/.local/state`) if they are
+/// empty. Other hosts with the same home may still use them.
+fn remove_empty_dirs(dir: &Path) {
+    let _ = fs::remove_dir(dir);
+    if let Some(parent) = dir.parent().filter(|parent| parent.ends_with("peermon")) {
+        for dir in parent.ancestors().take(2) {
+            let _ = fs::remove_dir(dir);
         }
     }
 }
