@@ -22,9 +22,14 @@ pub(super) fn reject_if_given(command: &[String]) -> Result<(), Failure> {
         return Ok(());
     }
 
-    let file = if source.is_file() { shell::quote_path(&source) } else { "FILE".to_owned() };
+    let (step, file) = if source.is_file() {
+        ("to read the file when the job starts,", shell::quote_path(&source))
+    } else {
+        ("otherwise save the input as FILE, and", "FILE".to_owned())
+    };
+    // The last redirection overrides the input that this process has been given.
     let hint = format!(
-        "if the job needs none, add </dev/null; to read a file, submit: sh -c {}",
+        "if the job needs none, add </dev/null; {step} submit: sh -c {} </dev/null",
         shell::quote(&format!("{} <{file}", shell::join(command)))
     );
     Err(Failure::new(Exit::Usage, "a detached job gets no standard input", hint))
@@ -37,13 +42,14 @@ fn is_meant_for_job(source: &Path) -> io::Result<bool> {
         // A `while read` loop would have consumed the first line.
         return Ok(metadata.len() > 0 && input.stream_position()? == 0);
     }
-    if !metadata.file_type().is_fifo() {
+    // Look at the caller before the pipe. A caller that closes an empty pipe in between would fail both checks.
+    if !metadata.file_type().is_fifo() || is_held_by_caller(source)? {
         return Ok(false);
     }
 
     let is_readable = poll(&mut [PollFd::new(input.as_fd(), PollFlags::POLLIN)], PollTimeout::ZERO)? > 0;
     let is_closed_and_empty = is_readable && rustix::io::ioctl_fionread(&input)? == 0;
-    Ok(!is_closed_and_empty && !is_held_by_caller(source)?)
+    Ok(!is_closed_and_empty)
 }
 
 /// A loop or a calling program keeps its pipe open. The shell that runs `command | peermon run` does not.

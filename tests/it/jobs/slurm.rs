@@ -80,6 +80,17 @@ fn input_of_detached_job_is_refused() {
 }
 
 #[test]
+fn input_hint_works_with_the_input_still_given() {
+    let cluster = Cluster::start(&[0]);
+    for run in ["<FILE peermon run --no-probe --detach", "seq 3 | peermon run --no-probe --detach"] {
+        let outcome = bash(&cluster, &format!("seq 3 >FILE; ! {run} wc -l"));
+        let (_, suggestion) = outcome.stderr.trim_end().split_once("submit: ").unwrap();
+        let script = format!("id=$({run} {suggestion}); peermon wait $id; peermon logs $id");
+        assert_eq!(bash(&cluster, &script).stdout, "3\n");
+    }
+}
+
+#[test]
 fn input_of_a_loop_is_left_alone() {
     let cluster = Cluster::start(&[0]);
     for (script, job_count) in [
