@@ -142,6 +142,35 @@ fn guarded_batch_variable_is_accepted() {
     assert_eq!(advice(&cluster, "echo ran $SLURM_JOB_ID\n", "bash job.sh").stdout, "ran\n");
 }
 
+#[test]
+fn mention_of_batch_variable_is_no_guard() {
+    let cluster = Cluster::start(&[0]);
+    for line in [
+        "echo SLURM_SUBMIT_DIR=$SLURM_SUBMIT_DIR",
+        "printf 'SLURM_SUBMIT_DIR=%s' .",
+        "echo \"job ${SLURM_JOB_ID:-none}${SLURM_ARRAY_TASK_ID:+ task $SLURM_ARRAY_TASK_ID}\"",
+        "echo [ $SLURM_SUBMIT_DIR ]",
+        "true test $SLURM_SUBMIT_DIR",
+        "env SLURM_SUBMIT_DIR=${SLURM_SUBMIT_DIR} true",
+    ] {
+        let outcome = advice(&cluster, &format!("#SBATCH -t 5\n{line}\ncd $SLURM_SUBMIT_DIR\n"), "bash job.sh");
+        assert!(outcome.stderr.contains("uses $SLURM_SUBMIT_DIR, which"), "{line}: {outcome:?}");
+    }
+}
+
+#[test]
+fn batch_variable_may_be_an_unused_default() {
+    let cluster = Cluster::start(&[0]);
+    let script = "#SBATCH -t 5\necho ${1:-${SEED:-${SLURM_ARRAY_TASK_ID}}}\n";
+    for arguments in ["bash job.sh 3", "--env SEED=3 bash job.sh"] {
+        assert_eq!(advice(&cluster, script, arguments).stdout, "3\n", "{arguments}");
+    }
+    for arguments in ["bash job.sh", "bash job.sh ''"] {
+        assert_mentions(&advice(&cluster, script, arguments), "uses $SLURM_ARRAY_TASK_ID");
+    }
+    assert_mentions(&advice(&cluster, "#SBATCH -t 5\necho ${1:-0} $SLURM_A\n", "bash job.sh 3"), "uses $SLURM_A");
+}
+
 /// Writes `job.sh`, which is not executable, and returns what `peermon run ARGUMENTS` says about it.
 fn advice(cluster: &Cluster, script: &str, arguments: &str) -> Outcome {
     fs::write(cluster.directory.path().join("job.sh"), script).unwrap();

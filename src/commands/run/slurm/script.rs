@@ -106,9 +106,12 @@ pub(crate) fn check_variables(script: Option<&Script>, args: &JobArgs, plan: &Jo
         return Ok(());
     };
 
-    let given = job_variable_names(args, plan);
-    let unset = variables::find_required(&script.text).into_iter().filter(|name| !given.contains(&name.into()));
-    let unset: Vec<String> = unset.map(|name| format!("${name}")).collect();
+    let mut given = job_variable_names(args, plan);
+    let arguments = (1..).zip(&args.command[script.invocation().len()..]).filter(|(_, word)| !word.is_empty());
+    given.extend(arguments.map(|(number, _)| format!("{number}").into()));
+
+    let unset = variables::find_required(&script.text, &given);
+    let unset: Vec<String> = unset.iter().map(|name| format!("${name}")).collect();
     if unset.is_empty() {
         return Ok(());
     }
