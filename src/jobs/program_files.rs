@@ -157,12 +157,17 @@ impl ProgramFile {
 pub(super) fn describe(spec: &JobSpec) -> Vec<ProgramFile> {
     let commands = split_commands(&spec.command);
     let mut files = Vec::new();
+    let mut outer_directory = PathBuf::new();
     for (index, words) in commands.iter().enumerate() {
-        let mut found = find_programs(spec, words);
+        let mut directory = outer_directory.clone();
+        let mut found = find_programs(spec, words, &mut directory);
         let programs = found.iter().filter(|file| matches!(file.reference, Reference::Program(_)));
         let lines: Vec<Vec<OsString>> = programs.map(|file| paths::interpreter_words(file.path.as_ref())).collect();
         for words in lines.iter().flat_map(|line| split_commands(line)) {
-            found.extend(find_programs(spec, &words));
+            found.extend(find_programs(spec, &words, &mut directory.clone()));
+        }
+        if index == 0 {
+            outer_directory = directory;
         }
 
         // Only the first command of `sh -c` has requirements. It may change the directory, `PATH` or files for the others.
@@ -175,28 +180,36 @@ pub(super) fn describe(spec: &JobSpec) -> Vec<ProgramFile> {
     // A script that is given to another program, such as torchrun, may be run or only read.
     if !files.iter().any(|file| matches!(file.reference, Reference::Script(_))) {
         let mut scripts = commands.iter().flat_map(|words| &words[1..]).filter(|word| has_script_extension(word));
-        files.extend(scripts.find_map(|word| ProgramFile::find(spec, Reference::Script(word.into()))));
+        files.extend(
+            scripts.find_map(|word| ProgramFile::find(spec, Reference::Script(outer_directory.join(word).into()))),
+        );
     }
     files
 }
 
 /// The program of one command, with its wrappers, and its script if it is an interpreter. Other arguments are not looked
 /// up, because they may be data on a slow server.
-fn find_programs(spec: &JobSpec, words: &[&OsStr]) -> Vec<ProgramFile> {
+///
+/// Paths start at `directory`, which is relative to the job's directory. `env -C` changes it.
+fn find_programs(spec: &JobSpec, words: &[&OsStr], directory: &mut PathBuf) -> Vec<ProgramFile> {
     let mut files = Vec::new();
     let mut follows_wrapper = false;
     for (index, word) in words.iter().copied().enumerate() {
         if is_option(word) || is_assignment(word) || is_named_in(SHELL_KEYWORDS, word) {
             continue;
         }
-        let file = ProgramFile::of_program(spec, word);
+        let name = if is_path(word) { directory.join(word) } else { word.into() };
+        let file = ProgramFile::of_program(spec, name.as_os_str());
         // After a wrapper, a word that names no program is its argument, like the `10` in `timeout 10 python`.
         let is_wrapper_argument = follows_wrapper && file.is_none();
         files.extend(file);
 
         if is_interpreter(word) {
-            files.extend(find_script(spec, &words[index..]));
+            files.extend(find_script(spec, &words[index..], directory));
             break;
+        }
+        if is_named_in("env", word) {
+            directory.extend(find_env_directory(&words[index + 1..]));
         }
         if !is_named_in(WRAPPERS, word) && !is_wrapper_argument {
             break;
@@ -206,8 +219,21 @@ fn find_programs(spec: &JobSpec, words: &[&OsStr]) -> Vec<ProgramFile> {
     files
 }
 
+/// The value of `-C` or `--chdir` among the `arguments` of `env`.
+fn find_env_directory<'a>(arguments: &[&'a OsStr]) -> Option<&'a OsStr> {
+    let (option, rest) = arguments.split_first().filter(|(word, _)| is_option(word))?;
+    match option.as_bytes() {
+        b"-C" | b"--chdir" => rest.first().copied(),
+        b"-u" | b"--unset" => find_env_directory(rest.get(1..)?),
+        bytes => {
+            let value = bytes.strip_prefix(b"-C").or(bytes.strip_prefix(b"--chdir="));
+            value.map(OsStr::from_bytes).or_else(|| find_env_directory(rest))
+        }
+    }
+}
+
 /// The script that the interpreter `words[0]` runs.
-fn find_script(spec: &JobSpec, words: &[&OsStr]) -> Option<ProgramFile> {
+fn find_script(spec: &JobSpec, words: &[&OsStr], directory: &Path) -> Option<ProgramFile> {
     for pair in words.windows(2) {
         let previous = pair[0];
         let word = pair[1];
@@ -218,7 +244,7 @@ fn find_script(spec: &JobSpec, words: &[&OsStr]) -> Option<ProgramFile> {
             continue;
         }
 
-        if let Some(file) = ProgramFile::find(spec, Reference::Script(word.to_owned())) {
+        if let Some(file) = ProgramFile::find(spec, Reference::Script(directory.join(word).into())) {
             return Some(ProgramFile { requirement: Some(Requirement::SameContents), ..file });
         }
         // Go on only after an option's value, like the `ignore` in `python -W ignore fit.py`.

@@ -76,6 +76,13 @@ other_script_is_reported() {
     is_rejected 'my fit.py differs' perl -Mautodie '/tmp/code/my fit.py'
     warns 'solver differs' /tmp/code/solver
 
+    mkdir /tmp/code{,.3}/sub
+    echo 'print(1)' | install -o ada /dev/stdin '/tmp/code/sub/my fit.py'
+    cp -a '/tmp/code/sub/my fit.py' /tmp/code.3/sub
+    is_rejected 'my fit.py differs' env -C /tmp/code python3 'my fit.py'
+    is_rejected 'my fit.py differs' nice env -u A --chdir=/tmp/code python3 'my fit.py'
+    (cd /tmp/code && is_quiet env -C sub python3 'my fit.py')
+
     printf '#!/bin/sh\necho new\n' | install -o ada /dev/stdin /tmp/code/launch
     printf '#!/bin/sh\necho old\n' | install -o ada /dev/stdin /tmp/code.3/launch
     is_rejected 'launch differs' /tmp/code/launch
