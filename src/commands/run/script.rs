@@ -11,6 +11,7 @@ use super::to_strings;
 use crate::jobs::frames::JobSpec;
 use crate::launch::script_position;
 use crate::model::parse::text::decode;
+use crate::os::fs::nfs;
 use crate::os::fs::text_file::TEXT_FILE_BYTES_MAX;
 
 pub(crate) struct Script {
@@ -33,6 +34,8 @@ impl Script {
         // its path is relative to the job's directory.
         let search_path = if index == 0 && !command[0].contains('/') { env::var_os("PATH") } else { None };
         let resolve = |directory: PathBuf| Path::new(&spec.directory).join(directory).join(&spec.command[index]);
+        // An editor on another host may just have replaced the file.
+        nfs::revalidate_parent(&resolve(PathBuf::new()));
         let found = search_path.iter().flat_map(env::split_paths).map(resolve).find(|path| path.is_file());
         let is_in_search_path = found.is_some();
         // Opening a named pipe would block.

@@ -6,6 +6,7 @@
 //! A script that cannot be run in this way runs in place. Only its checksum is saved, and the job fails without starting
 //! if that has changed.
 
+use std::env;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::io::Read;
@@ -17,6 +18,7 @@ use nix::unistd::{AccessFlags, access};
 use crate::jobs::frames::JobSpec;
 use crate::jobs::{paths, program_files};
 use crate::launch::script_position::{self, is_shell, program_name};
+use crate::os::fs::nfs;
 
 pub(super) const TEXT_VAR: &str = "PEERMON_JOB_SCRIPT";
 pub(super) const CHECKSUM_VAR: &str = "PEERMON_JOB_SCRIPT_CHECKSUM";
@@ -27,24 +29,57 @@ const TEXT_BYTES_MAX: usize = 64 << 10;
 /// The variable to save for the job's script, if it runs a shell script that the user can read and change here.
 pub(super) fn capture(spec: &JobSpec) -> Option<(OsString, OsString)> {
     let path = locate(&spec.command, &spec.directory)?;
-    // Opening a named pipe would block.
-    let metadata = fs::metadata(&path).ok().filter(fs::Metadata::is_file)?;
-    if program_files::is_administered(&metadata) {
+    if program_files::is_administered(&fs::metadata(&path).ok()?) {
         return None;
     }
 
-    let mut text = Vec::new();
-    File::open(&path).ok()?.take(TEXT_BYTES_MAX as u64 + 1).read_to_end(&mut text).ok()?;
+    let text = read_start(&path)?;
     let call = ShellCall::parse(&spec.command, &text)?;
 
     let fits_variable = text.len() <= TEXT_BYTES_MAX && !text.contains(&0);
     // bash sets `BASH_SOURCE` only while it reads a file.
-    let needs_file = String::from_utf8_lossy(&text).contains("BASH_SOURCE");
+    let code = String::from_utf8_lossy(&text);
+    let needs_file =
+        code.contains("BASH_SOURCE") || find_libraries(&code, &path, spec).iter().any(|path| asks_for_caller(path));
     if fits_variable && !needs_file && call.can_evaluate() {
         Some((TEXT_VAR.into(), OsString::from_vec(text)))
     } else {
         Some((CHECKSUM_VAR.into(), checksum(&path)?))
     }
+}
+
+/// Reads a regular file, up to one byte more than can be saved.
+fn read_start(path: &Path) -> Option<Vec<u8>> {
+    // Opening a named pipe would block.
+    if !path.is_file() {
+        return None;
+    }
+    let mut text = Vec::new();
+    File::open(path).ok()?.take(TEXT_BYTES_MAX as u64 + 1).read_to_end(&mut text).ok()?;
+    Some(text)
+}
+
+/// The files that the `code` of `script` may source. In `source $DIR/lib.sh`, the directory is unknown, so `lib.sh` is
+/// looked for in the job's directory, beside the script and in the home directory.
+fn find_libraries(code: &str, script: &Path, spec: &JobSpec) -> Vec<PathBuf> {
+    let directories = [Some(PathBuf::from(&spec.directory)), script.parent().map(Path::to_owned), env::home_dir()];
+    let mut paths = Vec::new();
+    for words in code.lines().filter_map(shlex::split) {
+        for word in words.iter().skip_while(|word| *word != "source" && *word != ".").skip(1) {
+            let name = match word.rsplit_once(['$', ')', '`', '~']) {
+                Some((_, rest)) => rest.split_once('/').map_or("", |(_, name)| name),
+                None => word,
+            };
+            paths.extend(directories.iter().flatten().map(|directory| directory.join(name.trim_end_matches(';'))));
+        }
+    }
+    paths
+}
+
+/// Whether `library` uses an element of `BASH_SOURCE` other than the first, which is its own name.
+fn asks_for_caller(library: &Path) -> bool {
+    let text = read_start(library).unwrap_or_default();
+    String::from_utf8_lossy(&text).split("BASH_SOURCE[").skip(1).any(|index| !index.starts_with("0]"))
 }
 
 /// The command that runs the script `text` of `command` from [`TEXT_VAR`].
@@ -83,6 +118,8 @@ fn checksum(path: &Path) -> Option<OsString> {
 fn locate(command: &[OsString], directory: &OsStr) -> Option<PathBuf> {
     let Position { shell, script } = Position::find(&to_strings(command))?;
     let path = Path::new(directory).join(&command[script]);
+    // An editor on another host may just have replaced the file.
+    nfs::revalidate_parent(&path);
     let is_executed = command[script].as_bytes().contains(&b'/') && access(&path, AccessFlags::X_OK).is_ok();
     (shell.is_some() || is_executed).then_some(path)
 }

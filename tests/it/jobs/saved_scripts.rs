@@ -92,6 +92,31 @@ fn script_that_needs_its_file_must_not_change() {
 }
 
 #[test]
+fn library_finds_its_caller() {
+    let cluster = Cluster::start(&[0]);
+    let script = r#"
+        mkdir code; echo 'echo "[${BASH_SOURCE[1]}]" >>runs' >code/lib.sh
+        for line in '. code/lib.sh; true' 'source "$(dirname "$0")/lib.sh"' 'D=code; true && . ${D}/lib.sh'; do
+            echo "$line" >code/job.sh
+            peermon wait $(submit bash code/job.sh)
+        done
+        cat runs"#;
+    assert_eq!(bash(&cluster, script).stdout, "[code/job.sh]\n".repeat(3));
+}
+
+#[test]
+fn script_with_ordinary_library_is_saved() {
+    let cluster = Cluster::start(&[1]);
+    let script = format!(
+        r#"{OCCUPY}
+        echo 'echo ${{BASH_SOURCE[0]}}' >lib.sh; echo '. ./lib.sh' >job.sh
+        submit --gpu 1 --name fit --log out bash job.sh >id
+        rm job.sh; touch go; peermon wait fit; cat out"#
+    );
+    assert_eq!(bash(&cluster, &script).stdout, "./lib.sh\n");
+}
+
+#[test]
 fn other_files_are_read_at_the_start() {
     let cluster = Cluster::start(&[1]);
     let script = format!(
