@@ -15,6 +15,9 @@ use procfs::process::Process;
 use crate::cli::exit::{Exit, Failure};
 use crate::os::shell;
 
+/// Programs that wait for a command, and hold their input only to pass it on.
+const WRAPPERS: [&str; 3] = ["timeout", "time", "flock"];
+
 pub(super) fn reject_if_given(command: &[String]) -> Result<(), Failure> {
     let source = fs::read_link("/proc/self/fd/0").unwrap_or_default();
     // sshd and cron are parents whose descriptors cannot be read.
@@ -64,12 +67,14 @@ fn is_held_by_caller(pipe: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// The parent, ignoring wrappers such as `timeout`, whose command lines end with ours. They hold the pipe only for us.
+/// The parent, ignoring `WRAPPERS`.
 fn caller_id() -> io::Result<i32> {
-    let own_command = fs::read("/proc/self/cmdline")?;
     let mut id = getppid().as_raw();
-    while fs::read(format!("/proc/{id}/cmdline"))?.ends_with(&own_command) {
-        id = Process::new(id).and_then(|wrapper| wrapper.stat()).map_err(io::Error::other)?.ppid;
+    loop {
+        let process = Process::new(id).and_then(|process| process.stat()).map_err(io::Error::other)?;
+        if !WRAPPERS.contains(&process.comm.as_str()) {
+            return Ok(id);
+        }
+        id = process.ppid;
     }
-    Ok(id)
 }

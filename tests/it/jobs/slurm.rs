@@ -98,6 +98,7 @@ fn input_of_a_loop_is_left_alone() {
         ("seq 2 | while read n; do submit echo $n; done", 2),
         ("seq 2 | while read n; do id=$(peermon run --no-probe --detach echo $n); echo $id; done", 2),
         ("seq 2 | while read n; do timeout 60 peermon run --no-probe --detach echo $n; done", 2),
+        (r#"seq 2 | bash -c 'while read n; do "$@"; done' each peermon run --no-probe --detach true"#, 2),
         ("while read n; do echo $(submit echo $n); done < <(seq 2)", 2),
         ("seq 2 | xargs -n 1 peermon run --no-probe --detach echo", 2),
         ("true | { cat; exec peermon run --no-probe --detach true; }", 1),
