@@ -174,6 +174,7 @@ pub(crate) fn check_seeds(input: &DoctorInput) -> Finding {
     let context = SeedFixContext {
         file: input.files.seed_file.path(),
         reload_daemon_command: &input.reload_command(),
+        restart_command: &input.restart_command(),
         start_command: &services::service_command("start", "peermon"),
         doctor_command: &input.remote_doctor_command(),
         is_private_network: checkup.private,
@@ -216,6 +217,7 @@ struct SeedFixContext<'a> {
     /// The seed list.
     file: &'a Path,
     reload_daemon_command: &'a str,
+    restart_command: &'a str,
     start_command: &'a str,
     /// A private network, whose daemons are not system services.
     is_private_network: bool,
@@ -301,6 +303,7 @@ fn evaluate_seeds(
             let scope = if checkup.private { DaemonScope::User } else { DaemonScope::System };
             let steps =
                 daemon_commands::share_key(scope, host_part_of_address(&first.machine), &first.machine, "this one");
+            *fix += &suggest_removing_old_seeds(status, context);
             *fix += &format!("; if this host missed a key change, {steps}");
         }
         return finding;
@@ -324,6 +327,7 @@ fn evaluate_seeds(
         fix += &format!("; only if no firewall rule admits the other hosts: {}", open_ports_command(status.port));
     }
     if first.state == SeedState::Silent && status.keyed && !context.is_deployed_network {
+        fix += &suggest_removing_old_seeds(status, context);
         fix += &format!("; if its key differs, {}", suggest_sharing_key(first, checkup, status));
     }
     if responding_count > 0 { DoctorCheck::Seeds.warn(message, fix) } else { DoctorCheck::Seeds.fail(message, fix) }
@@ -359,6 +363,17 @@ fn warn_about_down_seeds(
         fix = format!("add a host that stays on to {file} and {}; {fix}", context.reload_daemon_command);
     }
     DoctorCheck::Seeds.warn(format!("{summary}: the seeds are {state}{key_note}"), fix)
+}
+
+/// A further clause for a fix, if a host with another key is running. `join --replace` keeps the seeds of the previous
+/// network, and their refusals isolate this host whenever it is alone. So do the hellos of its former peers, which only
+/// a restart forgets.
+fn suggest_removing_old_seeds(status: &DaemonStatus, context: &SeedFixContext<'_>) -> String {
+    if unknown_key_sender(&status.rejects).is_none() {
+        return String::new();
+    }
+    let file = shell::quote_path(context.file);
+    format!("; if this host has changed networks, remove the old hosts from {file} and {}", context.restart_command)
 }
 
 /// The commands that give this host and `seed` the same key. If this host has peers, it keeps its key and the seed
@@ -477,6 +492,7 @@ mod tests {
         SeedFixContext {
             file: Path::new(file),
             reload_daemon_command: "reload",
+            restart_command: "restart",
             start_command: "start it",
             is_private_network: false,
             is_deployed_network: false,
