@@ -192,7 +192,7 @@ fn print_next_steps(
         .unwrap_or_default();
     let connect = || Client::connect(&daemon, &environment);
     seeds::wait_until_joined(seeds, &settings, connect, console)?;
-    let latest_table = connect().and_then(|mut client| client.hosts()).ok();
+    let latest_table = seeds::wait_until_listed(connect);
 
     // --all includes hosts without metrics yet. A failed query, for example without a network, does not fail the
     // installation.

@@ -10,7 +10,7 @@ use crate::admin::deploy::invitation::client::{is_inviting, resolve};
 use crate::cli::console::Console;
 use crate::cli::daemon_commands;
 use crate::cli::exit::{Exit, Failure};
-use crate::client::{Client, ClientError};
+use crate::client::{Client, ClientError, HostTable};
 use crate::cluster::session::RejectReason;
 use crate::config::DaemonSettings;
 use crate::config::paths::DaemonScope;
@@ -74,6 +74,19 @@ pub(super) fn wait_until_joined(
     }
     console.print_stderr(&no_response_message(seeds, settings));
     Ok(())
+}
+
+/// Waits until the daemon lists its own host, which it does only after trying to resolve its seeds. Returns the last
+/// table, because a host without a network may never be listed.
+pub(super) fn wait_until_listed(connect: impl Fn() -> Result<Client, ClientError>) -> Option<HostTable> {
+    let started = Instant::now();
+    loop {
+        let table = connect().and_then(|mut client| client.hosts()).ok()?;
+        if table.own_host().is_some() || started.elapsed() >= PEER_DISCOVERY_TIMEOUT {
+            return Some(table);
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
 }
 
 /// An invitation may have saved the seed under another spelling. It then counts as not asked.
