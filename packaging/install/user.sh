@@ -73,13 +73,15 @@ clear_detached() {
     false
 }
 
-# Removes the history and drain of every host that shares this home. Call it while the settings have the client port.
+# Removes the history and drain of every host that shares this home. The recorded ports take precedence, because the
+# setting may select another daemon, such as that of peermon net up.
 purge_state() {
-    client_port=$(setting client.port 1981)
-    for folder in "$state"/peermon/* "/tmp/peermon-$(id -u)"; do
-        if [ -O "$folder" ] && [ ! -L "$folder" ]; then
-            rm -f "$folder/$client_port".history* "$folder/$client_port.drained" "$folder/$client_port.sshd"
-        fi
+    for client_port in $(cat "$hosts"/* 2>/dev/null | sort -u | grep . || setting client.port 1981); do
+        for folder in "$state"/peermon/* "/tmp/peermon-$(id -u)"; do
+            if [ -O "$folder" ] && [ ! -L "$folder" ]; then
+                rm -f "$folder/$client_port".history* "$folder/$client_port.drained" "$folder/$client_port.sshd"
+            fi
+        done
     done
 }
 
@@ -224,10 +226,13 @@ forget_client_port() {
     [ -z "$(setting client.port '')" ] || say "to use another daemon, remove client.port from $settings_file"
 }
 
-# An alias from 2.9.1 or earlier knows only this installation's program. A later system installation is in PATH.
+# An alias from 2.9.1 or earlier knows only this installation's program. Makes it fall back to the one in PATH, where
+# a later system installation is.
 release_program_path() {
+    old_command="\"exec \('[^']*/\.local/bin/peermon'\)\(.*\)\"\$"
+    new_command='"test -x \1 \&\& exec \1\2; exec peermon\2"'
     for alias in "$HOME"/.ssh/peermon/*.conf; do
-        [ ! -f "$alias" ] || sed -i "s|exec \"exec '[^']*/\.local/bin/peermon'|exec \"exec peermon|" "$alias" || true
+        [ ! -f "$alias" ] || sed -i "s|$old_command|$new_command|" "$alias" || true
     done
     if crontab -l 2>/dev/null | grep -q "^[^#]*/\.local/bin/peermon'* jobs"; then
         say "your crontab resumes jobs with the removed program; once peermon is installed again, run peermon ssh-config prepare"
@@ -273,12 +278,17 @@ uninstall_user() {
     set_user_folders
     built=$peermon
     if [ ! -f "$manifest" ]; then
+        if stop_orphaned_daemon; then
+            # The daemon has saved its history again, even if another host had purged it.
+            [ "$purge" = no ] || purge_state
+            for_detached clear_detached || true
+            say "stopped this host's daemon; its program was already removed"
+            return
+        fi
+
         [ "$purge" = no ] ||
             fail 1 "--purge needs an installation (no $manifest)" "the key and settings are in $settings, and each host's history and drain in $state/peermon/HOST; remove them by hand"
-        stop_orphaned_daemon ||
-            fail 1 "peermon is not installed for you (no $manifest)" "use the same HOME and XDG_DATA_HOME as when you installed it"
-        say "stopped this host's daemon; its files were already removed"
-        return
+        fail 1 "peermon is not installed for you (no $manifest)" "use the same HOME and XDG_DATA_HOME as when you installed it"
     fi
 
     confirm_shared_home
@@ -291,8 +301,10 @@ uninstall_user() {
     for_detached clear_detached || true
     forget_client_port
     rm -f "$hosts/$(uname -n)" "$binaries"/.peermon.replaced.*
+    options='--uninstall --user'
+    [ "$purge" = no ] || options="$options --purge"
     for host in "$hosts"/*; do
-        [ ! -e "$host" ] || say "a daemon may still run on ${host##*/}; run ./install.sh --uninstall --user there too, or kill it"
+        [ ! -e "$host" ] || say "a daemon may still run on ${host##*/}; run ./install.sh $options there too, or kill it"
     done
     rm -rf "$hosts"
     remove_files "$manifest"

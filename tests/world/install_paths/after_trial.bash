@@ -134,11 +134,15 @@ history_and_drain_last_until_purge() {
     test ! -e /home/ada/.config/peermon
 }
 
-alias_survives_trial() {
-    exits 0 './install.sh --user; peermon ssh-config install --no-probe'
-    # The form that 2.9.1 wrote.
+# The form that 2.9.1 wrote.
+write_old_alias() {
     printf '%s\n' "Match originalhost old exec \"exec '/home/ada/.local/bin/peermon' ssh-config pick --folder '/home/ada/.ssh' '--name' 'old'\"" \
         '    Include "/home/ada/.ssh/peermon/picks/old:*"' | install -o ada -m 600 /dev/stdin /home/ada/.ssh/peermon/old.conf
+}
+
+alias_survives_trial() {
+    exits 0 './install.sh --user; peermon ssh-config install --no-probe'
+    write_old_alias
     printf '%s\n' '#!/bin/sh' 'echo @reboot /home/ada/.local/bin/peermon jobs' | install /dev/stdin /mnt/stand-ins/crontab
 
     exits 0 './install.sh --uninstall --user'
@@ -146,6 +150,74 @@ alias_survives_trial() {
     exits 0 'sudo ./install.sh'
     eventually exits 0 'ssh -G lab | grep -x "hostkeyalias box"'
     exits 0 'ssh -G old | grep -x "hostkeyalias box"'
+}
+
+old_alias_survives_reinstallation() {
+    exits 0 './install.sh --user; peermon ssh-config install --no-probe'
+    write_old_alias
+    exits 0 './install.sh --uninstall --user; ./install.sh --user'
+    # As under cron, or in an editor that the desktop has started.
+    eventually exits 0 'PATH=/usr/bin:/bin ssh -G old | grep -x "hostkeyalias box"'
+}
+
+purge_follows_installed_port() {
+    local state=/home/ada/.local/state/peermon
+    exits 0 './install.sh --user'
+    # The user's commands now go to the network of peermon net up.
+    exits 0 "peermon daemon --user --stop; touch $state/box/22728.history; peermon settings set --user client.port 22728"
+    exits 0 './install.sh --uninstall --user --purge'
+    same "$(find $state -name '*.history*')" $state/box/22728.history
+}
+
+purge_reaches_second_host() {
+    start_bare_hosts
+    install_in_shared_home
+    exits 0 './install.sh --uninstall --user --purge'
+    host=node2 exits 0 "$(printed 'node2; run ' | sed 's/ there too.*//')"
+    host=node2 lacks_daemon
+    same "$(find /home/ada/.local -path '*/state/*' -type f)" ''
+}
+
+collector_gets_its_table() {
+    start_bare_hosts
+    exits 0 'mkdir -p ~/.config/peermon; echo slow >~/.config/peermon/machines.txt'
+    # A name server that never answers keeps the seed's name unresolved for a while.
+    run_on node1 sh -c 'rm -f /etc/resolv.conf; printf "%s\n" "nameserver 10.9.0.9" "options timeout:1 attempts:1" >/etc/resolv.conf'
+    exits 0 '/mnt/peermon daemon -p 1288 -c --detach; ./install.sh --user'
+    lacks 'no address to advertise'
+    shows '^node1 .*collector'
+}
+
+# move_node2_to HOST
+move_node2_to() {
+    : >"$LAB_DIR/invite.log"
+    host=$1 enter 'sudo peermon invite' &>"$LAB_DIR/invite.log" &
+    eventually invitation_code
+    host=node2 exits 0 "sudo peermon join --replace $1 <<<$(invitation_code)"
+}
+
+doctor_drops_old_seeds() {
+    local name file restart
+    start_bare_hosts
+    for name in node1 node2 node3; do host=$name exits 0 'sudo ./install.sh --interval 1'; done
+    move_node2_to node1
+    move_node2_to node3
+
+    host=node3 exits 0 'sudo /etc/init.d/peermon stop'
+
+    # The old seed's refusals isolate the night's last host.
+    host=node2 eventually exits 0 "peermon status --json | grep '\"isolated\":true'"
+    host=node2 exits 1 'sudo peermon doctor'
+    read -r file _ restart < <(printed 'old hosts from ' | cut -d ';' -f 1)
+    host=node2 exits 0 "sudo sed -i '/node1\|10.9.0.1/d' $file"
+    host=node2 exits 0 "sudo ${restart#sudo }"
+
+    # The next night lasts longer than the 10 s after which silence counts as isolation.
+    host=node3 exits 0 'sudo /etc/init.d/peermon start'
+    host=node2 eventually exits 0 'peermon query --min 2'
+    host=node3 exits 0 'sudo /etc/init.d/peermon stop'
+    sleep 15
+    host=node2 exits 0 "peermon status --json | grep '\"isolated\":false'"
 }
 
 upgrade_prints_no_lone_table() {

@@ -237,6 +237,31 @@ fn upgrade_prints_no_lone_table() {
 }
 
 #[test]
+fn old_alias_survives_reinstallation() {
+    check_after_trial("old_alias_survives_reinstallation");
+}
+
+#[test]
+fn purge_follows_installed_port() {
+    check_after_trial("purge_follows_installed_port");
+}
+
+#[test]
+fn purge_reaches_second_host() {
+    check_after_trial("purge_reaches_second_host");
+}
+
+#[test]
+fn collector_gets_its_table() {
+    check_after_trial("collector_gets_its_table");
+}
+
+#[test]
+fn doctor_drops_old_seeds() {
+    check_after_trial("doctor_drops_old_seeds");
+}
+
+#[test]
 fn deb_replaces_trial() {
     if !skip::unless_installed(&["/usr/bin/dpkg"]) {
         check_after_trial("deb_replaces_trial");
