@@ -377,6 +377,10 @@ fn member_of_another_network_joins_or_fails() {
     assert!(asks_stranger());
     machine.stdout_of(&format!("sed -i /:1310/d ~/.config/peermon/machines.txt && {reload}"));
     eventually(|| ensure(!asks_stranger(), "the daemon still has that seed"));
+
+    // One line for all hosts, repeated on the first seed while the second is off.
+    let outcome = machine.install_with("PEERMON_BINARY=/mnt/peermon", "--user --join 127.0.0.1:1288 --join 10.9.8.77");
+    assert_eq!(outcome.code, Some(0), "{outcome:?}");
 }
 
 #[test]

@@ -39,6 +39,7 @@ pub(super) fn wait_until_joined(
     let count_before = unknown_key_count();
 
     let mut has_closed_port = false;
+    let mut first_other_seed = None;
     let has_peer = || connect().and_then(|mut client| client.hosts()).is_ok_and(|table| table.hosts.len() > 1);
     let started = Instant::now();
     while started.elapsed() < PEER_DISCOVERY_TIMEOUT {
@@ -50,6 +51,7 @@ pub(super) fn wait_until_joined(
                 return Ok(());
             }
             has_closed_port |= states.contains(&SeedState::Refuses);
+            first_other_seed = addresses.iter().find(|seed| state_of(seed, &checkup.seeds) != SeedState::Own);
         }
         thread::sleep(POLL_INTERVAL);
     }
@@ -59,7 +61,7 @@ pub(super) fn wait_until_joined(
     let refusing_seed = addresses.iter().find(|seed| new_count.as_ref().is_some_and(|count| is_sender(seed, count)));
     // A seed sends no refusal to an address that it excludes. Peers then make a failed join look like a success.
     let ignores_us = |seed: &&HostAddress| is_inviting(seed) || !has_closed_port && has_peer() && is_up(seed);
-    if let Some(seed) = refusing_seed.or_else(|| addresses.first().filter(ignores_us)) {
+    if let Some(seed) = refusing_seed.or_else(|| first_other_seed.filter(ignores_us)) {
         let daemon_pid = connect().and_then(|mut client| client.status()).ok().map(|status| status.pid);
         let mut failure = other_key_failure(seed, settings, daemon_pid);
         // Only a refusal shows that datagrams get through.
