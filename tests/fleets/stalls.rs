@@ -36,6 +36,27 @@ fn resumed_host_has_no_contact_until_report_arrives() {
     }
 }
 
+/// These pauses leave the table usable at first, but the silence that follows makes the peers suspect or dead.
+#[test]
+fn brief_pause_counts_towards_lost_contact() {
+    for seed in seeds(1..=3) {
+        for (interval, pause) in [(20.0, 18.0), (20.0, 30.0), (20.0, 90.0), (3.0, 11.0)] {
+            let case = format!("seed {seed}, interval {interval}, pause {pause}");
+            let mut fleet = converged_fleet(seed, 2 + seed as usize % 3 * 3, interval, 0);
+            fleet.suspend(0).run(seconds(pause)).partition(1).resume(0).run(seconds(0.5));
+            let claims_contact = |fleet: &Fleet| !is_awaiting_report(fleet);
+            assert_eq!(fleet.run_until(seconds(8.0), POLL_INTERVAL, claims_contact), None, "{case}");
+
+            fleet.heal_network();
+            assert!(fleet.run_until(seconds(15.0), POLL_INTERVAL, claims_contact).is_some(), "{case}");
+
+            // With the network up, contact returns at once.
+            fleet.run(seconds(interval * 3.0)).suspend(0).run(seconds(pause)).resume(0).run(seconds(0.1));
+            assert!(fleet.run_until(seconds(3.0), POLL_INTERVAL, claims_contact).is_some(), "{case}");
+        }
+    }
+}
+
 #[test]
 fn short_stall_keeps_contact() {
     for seed in seeds(1..=3) {

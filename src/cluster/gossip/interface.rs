@@ -139,7 +139,8 @@ pub struct MembershipSummary {
     pub isolated: bool,
     /// Time since the end of the latest stall, such as a suspend, that made a fresh peer look dead.
     pub since_long_stall: Option<Duration>,
-    /// No report has arrived since that stall, so the table says nothing about the peers.
+    /// The table says nothing about the peers, because no report has arrived since that stall, or no member has been heard
+    /// for 10 s that include any stall.
     pub is_awaiting_report: bool,
     /// See [`Event::DuplicateId`].
     pub has_duplicate_id: bool,

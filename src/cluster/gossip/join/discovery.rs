@@ -44,6 +44,8 @@ pub(crate) struct Discovery {
     /// When a member was last heard, or the start time if none was.
     last_heard: Timestamp,
     has_heard_from_member: bool,
+    /// When a member was really last heard, if a stall has moved `last_heard` since.
+    heard_before_stall: Option<Timestamp>,
     /// Whether the last live peer has announced its departure, which explains the silence since.
     pub is_last_host: bool,
     /// When a seed or former peer last sent a datagram that we cannot read, since a member was last heard.
@@ -61,6 +63,7 @@ impl Discovery {
             partition_heal_round: 0,
             last_heard: now,
             has_heard_from_member: false,
+            heard_before_stall: None,
             is_last_host: false,
             incompatible_peer_heard_at: None,
             isolated: false,
@@ -112,13 +115,20 @@ impl Discovery {
 
     /// Restarts the isolation timer after a suspend.
     pub fn reset_isolation_timer(&mut self, now: Timestamp) {
+        self.heard_before_stall = self.heard_before_stall.or(self.last_heard());
         self.last_heard = now;
+    }
+
+    /// When a member was last heard, if this host would be isolated had no stall restarted the timer.
+    pub fn silence_across_stall(&self, now: Timestamp) -> Option<Timestamp> {
+        self.heard_before_stall.filter(|heard_at| !self.is_last_host && now.since(*heard_at) >= ISOLATION_TIMEOUT)
     }
 
     /// Records a datagram from a member. Returns whether this ends isolation.
     pub fn record_datagram_from_member(&mut self, now: Timestamp) -> bool {
         self.last_heard = now;
         self.has_heard_from_member = true;
+        self.heard_before_stall = None;
         self.incompatible_peer_heard_at = None;
         std::mem::replace(&mut self.isolated, false)
     }

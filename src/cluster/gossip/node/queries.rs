@@ -161,9 +161,10 @@ impl Node {
         let members_without_key = self.live_set.live_ids.iter().filter(lacks_preferred_key).count();
 
         let stall = self.stall_awaiting_report();
+        let silent_since = self.components.discovery.silence_across_stall(now);
         let last_heard = match stall {
             Some(stall) => stall.last_heard,
-            None => self.components.discovery.last_heard(),
+            None => silent_since.or(self.components.discovery.last_heard()),
         };
 
         MembershipSummary {
@@ -171,7 +172,7 @@ impl Node {
             last_heard: last_heard.map(|last_heard| now.since(last_heard)),
             isolated: self.components.discovery.is_isolated(),
             since_long_stall: self.long_stall.map(|stall| now.since(stall.ended_at)),
-            is_awaiting_report: stall.is_some(),
+            is_awaiting_report: stall.is_some() || silent_since.is_some(),
             has_duplicate_id: self.components.local_host.has_duplicate_id(),
             members_without_preferred_key: u32::try_from(members_without_key).unwrap_or(u32::MAX),
         }
