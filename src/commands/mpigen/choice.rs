@@ -127,7 +127,9 @@ impl Job {
     /// probably the user's key, which may have been loaded since.
     fn exclude_refusing_hosts(&self, refusing: &[NodeId], table: &HostTable, ranking: &mut Ranking<'_>) {
         let mut remote_ids = ranking.eligible.iter().map(|ranked| ranked.host.id).filter(|id| *id != table.own);
-        let is_hosts_fault = refusing.len() == 1 && remote_ids.any(|id| !refusing.contains(&id));
+        let refusing_count =
+            table.hosts.iter().filter(|host| host.state.is_available() && refusing.contains(&host.id)).count();
+        let is_hosts_fault = refusing_count == 1 && remote_ids.any(|id| !refusing.contains(&id));
         if self.format.traits().needs_logins && is_hosts_fault {
             ranking.exclude(&ExclusionReason::LoginFailed, |host| refusing.contains(&host.id));
         }

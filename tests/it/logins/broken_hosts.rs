@@ -80,6 +80,7 @@ fn host_file_omits_refusing_host() {
     std::fs::create_dir_all(&refusals).unwrap();
     let refuse = |host: &HostView| std::fs::write(refusals.join(host.id.as_u64().to_string()), now.to_string());
 
+    refuse(&host_with_load("elsewhere9", 0.0, 4, 8)).unwrap();
     refuse(&hosts[1]).unwrap();
     let one = sandbox.run_against(&daemon, "mpigen -I -n 20 -").expect_success();
     assert!(one.stdout.lines().count() == 3 && !one.stdout.contains(&hosts[1].address.to_string()), "{one:?}");
