@@ -13,10 +13,8 @@ use nix::unistd::getppid;
 use procfs::process::Process;
 
 use crate::cli::exit::{Exit, Failure};
+use crate::launch::script_position::is_shell;
 use crate::os::shell;
-
-/// Programs that wait for a command, and hold their input only to pass it on.
-const WRAPPERS: [&str; 3] = ["timeout", "time", "flock"];
 
 pub(super) fn reject_if_given(command: &[String]) -> Result<(), Failure> {
     let source = fs::read_link("/proc/self/fd/0").unwrap_or_default();
@@ -67,14 +65,17 @@ fn is_held_by_caller(pipe: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// The parent, ignoring `WRAPPERS`.
+/// The parent, ignoring wrappers such as `timeout`, which hold the pipe only for us. Their command lines end with ours.
+/// So does that of a shell script that gets our command as its arguments, but it may run that in a `while read` loop.
 fn caller_id() -> io::Result<i32> {
+    let own_command = fs::read("/proc/self/cmdline")?;
     let mut id = getppid().as_raw();
     loop {
-        let process = Process::new(id).and_then(|process| process.stat()).map_err(io::Error::other)?;
-        if !WRAPPERS.contains(&process.comm.as_str()) {
+        let command = fs::read(format!("/proc/{id}/cmdline"))?;
+        let program = String::from_utf8_lossy(command.split(|byte| *byte == 0).next().unwrap_or_default());
+        if !command.ends_with(&own_command) || is_shell(&program) {
             return Ok(id);
         }
-        id = process.ppid;
+        id = Process::new(id).and_then(|wrapper| wrapper.stat()).map_err(io::Error::other)?.ppid;
     }
 }

@@ -71,6 +71,7 @@ fn input_of_detached_job_is_refused() {
         "! peermon run --no-probe --detach bash <<END\necho hello\nEND",
         "! seq 3 | peermon run --no-probe --detach cat",
         "! seq 3 | timeout 60 peermon run --no-probe --detach cat",
+        "! seq 3 | setsid -fw peermon run --no-probe --detach cat",
         "mkfifo slow; cat slow | peermon run --no-probe --detach cat | { cat; : >slow; }",
     ] {
         let outcome = bash(&cluster, script);
@@ -170,6 +171,7 @@ fn batch_variable_may_be_an_unused_default() {
         assert_mentions(&advice(&cluster, script, arguments), "uses $SLURM_ARRAY_TASK_ID");
     }
     assert_mentions(&advice(&cluster, "#SBATCH -t 5\necho ${1:-0} $SLURM_A\n", "bash job.sh 3"), "uses $SLURM_A");
+    assert_mentions(&advice(&cluster, "#SBATCH -t 5\nshift\necho ${1:-$SLURM_A}\n", "bash job.sh 3"), "uses $SLURM_A");
 }
 
 /// Writes `job.sh`, which is not executable, and returns what `peermon run ARGUMENTS` says about it.

@@ -107,8 +107,11 @@ pub(crate) fn check_variables(script: Option<&Script>, args: &JobArgs, plan: &Jo
     };
 
     let mut given = job_variable_names(args, plan);
-    let arguments = (1..).zip(&args.command[script.invocation().len()..]).filter(|(_, word)| !word.is_empty());
-    given.extend(arguments.map(|(number, _)| format!("{number}").into()));
+    // After `shift`, `$1` may be unset although the job has arguments.
+    if !script.text.contains("shift") {
+        let arguments = (1..).zip(&args.command[script.invocation().len()..]).filter(|(_, word)| !word.is_empty());
+        given.extend(arguments.map(|(number, _)| format!("{number}").into()));
+    }
 
     let unset = variables::find_required(&script.text, &given);
     let unset: Vec<String> = unset.iter().map(|name| format!("${name}")).collect();

@@ -33,8 +33,10 @@ pub(super) fn find_required(script: &str, given: &[OsString]) -> BTreeSet<String
             if before.ends_with("for ") || after.starts_with('=') && !before.ends_with('$') && !is_copy {
                 assigned.insert(name.to_owned());
             }
-            // `is_batch=${SLURM_JOB_ID:+1}` stores a test's result.
-            if before.ends_with("=${") && operator(after) == Some('+') {
+            // `is_batch=${SLURM_JOB_ID:+1}` is a test, but `suffix=${SLURM_JOB_ID:+_$SLURM_JOB_ID}` only builds a name.
+            let (alternative, _) = after.split_once('}').unwrap_or_default();
+            let is_flag = operator(after) == Some('+') && !alternative.contains('$');
+            if is_flag && (before.ends_with("=${") || before.ends_with("case ${")) {
                 return BTreeSet::new();
             }
         }
@@ -92,7 +94,7 @@ fn is_in_unused_alternative(before: &str, given: &[OsString]) -> bool {
 /// Whether a line has a test such as `[ -n "$SLURM_JOB_ID" ]`, `[ "$SLURM_JOB_ID" ]` or `[ "x$PBS_JOBID" = x ]`.
 fn tests_batch_variable(words: &[&str]) -> bool {
     let start = (0..words.len()).find(|index| match words[..=*index] {
-        [.., "[" | "[["] | ["test"] => true,
+        [.., "[" | "[[" | "(test"] | ["test"] => true,
         [.., previous, "test"] => ends_command(previous) || KEYWORDS.contains(&previous),
         _ => false,
     });
@@ -152,6 +154,7 @@ mod tests {
             "[ $SLURM_A = 1 ] || [ -d $SLURM_A ]",
             "[ 1 = $SLURM_A ] && echo first",
             "echo it's $SLURM_A",
+            "suffix=${SLURM_B:+_$SLURM_B}\ncd $SLURM_A",
         ] {
             assert_eq!(Vec::from_iter(find_required(script, &[])), ["SLURM_A"], "{script}");
         }
@@ -173,6 +176,8 @@ mod tests {
             "[[ -d data && $SLURM_A ]] && cd $SLURM_A",
             "fit ${SLURM_A:+--id $SLURM_A}",
             "[ \"${SLURM_B+set}\" = set ] && cd $SLURM_A",
+            "case \"${SLURM_B:+y}\" in y) cd $SLURM_A;; esac",
+            "(test -n \"$SLURM_B\") && cd $SLURM_A",
             "is_batch=${SLURM_B:+1}\n[ $is_batch ] && cd $SLURM_A",
             "echo start; test -n \"$SLURM_B\" && echo batch && cd $SLURM_A",
             "echo start; SLURM_A=${SLURM_A:-1}; cd $SLURM_A",
