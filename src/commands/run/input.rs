@@ -13,7 +13,7 @@ use nix::unistd::getppid;
 use procfs::process::Process;
 
 use crate::cli::exit::{Exit, Failure};
-use crate::launch::script_position::is_shell;
+use crate::launch::script_position::is_interpreter;
 use crate::os::shell;
 
 pub(super) fn reject_if_given(command: &[String]) -> Result<(), Failure> {
@@ -66,14 +66,14 @@ fn is_held_by_caller(pipe: &Path) -> io::Result<bool> {
 }
 
 /// The parent, ignoring wrappers such as `timeout`, which hold the pipe only for us. Their command lines end with ours.
-/// So does that of a shell script that gets our command as its arguments, but it may run that in a `while read` loop.
+/// So does that of a script that gets our command as its arguments, but it may run that for each line of its input.
 fn caller_id() -> io::Result<i32> {
     let own_command = fs::read("/proc/self/cmdline")?;
     let mut id = getppid().as_raw();
     loop {
         let command = fs::read(format!("/proc/{id}/cmdline"))?;
         let program = String::from_utf8_lossy(command.split(|byte| *byte == 0).next().unwrap_or_default());
-        if !command.ends_with(&own_command) || is_shell(&program) {
+        if !command.ends_with(&own_command) || is_interpreter(&program) {
             return Ok(id);
         }
         id = Process::new(id).and_then(|wrapper| wrapper.stat()).map_err(io::Error::other)?.ppid;

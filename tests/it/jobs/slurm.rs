@@ -163,7 +163,7 @@ fn mention_of_batch_variable_is_no_guard() {
 #[test]
 fn batch_variable_may_be_an_unused_default() {
     let cluster = Cluster::start(&[0]);
-    let script = "#SBATCH -t 5\necho ${1:-${SEED:-${SLURM_ARRAY_TASK_ID}}}\n";
+    let script = "#SBATCH -t 5\necho ${1:-${SEED:-${SLURM_ARRAY_TASK_ID}}}\nshift; true --redshift\n";
     for arguments in ["bash job.sh 3", "--env SEED=3 bash job.sh"] {
         assert_eq!(advice(&cluster, script, arguments).stdout, "3\n", "{arguments}");
     }

@@ -35,7 +35,8 @@ pub(super) fn find_required(script: &str, given: &[OsString]) -> BTreeSet<String
             }
             // `is_batch=${SLURM_JOB_ID:+1}` is a test, but `suffix=${SLURM_JOB_ID:+_$SLURM_JOB_ID}` only builds a name.
             let (alternative, _) = after.split_once('}').unwrap_or_default();
-            let is_flag = operator(after) == Some('+') && !alternative.contains('$');
+            let is_flag =
+                operator(after) == Some('+') && alternative.trim_start_matches([':', '+']).chars().all(is_in_name);
             if is_flag && (before.ends_with("=${") || before.ends_with("case ${")) {
                 return BTreeSet::new();
             }
@@ -154,6 +155,7 @@ mod tests {
             "[ $SLURM_A = 1 ] || [ -d $SLURM_A ]",
             "[ 1 = $SLURM_A ] && echo first",
             "echo it's $SLURM_A",
+            "option=${SLURM_B:+--quiet}\ncd $SLURM_A",
             "suffix=${SLURM_B:+_$SLURM_B}\ncd $SLURM_A",
         ] {
             assert_eq!(Vec::from_iter(find_required(script, &[])), ["SLURM_A"], "{script}");
