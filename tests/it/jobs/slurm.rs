@@ -1,10 +1,12 @@
 //! Scripts, options and habits that users bring from Slurm and from the shell.
 
 use std::fs;
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use super::fixture::{Caller, Cluster};
 use crate::command::Outcome;
+use crate::skip;
 
 /// Runs `script` in bash, where `submit` stands for `peermon run --detach`. It must succeed.
 #[track_caller]
@@ -108,6 +110,17 @@ fn input_of_a_loop_is_left_alone() {
         let outcome = bash(&cluster, &format!("{script}\npeermon wait --all 2>/dev/null"));
         assert_eq!((outcome.stdout.lines().count(), outcome.stderr.as_str()), (job_count, ""), "{script}");
     }
+}
+
+#[test]
+fn input_of_a_python_loop_is_left_alone() {
+    if !Path::new("/usr/bin/python3").exists() {
+        return skip::because("no python3 here");
+    }
+    let cluster = Cluster::start(&[0]);
+    let each = "import os, subprocess, sys\nwhile os.read(0, 2): subprocess.run(sys.argv[1:], check=True)";
+    let script = format!("seq 2 | python3 -c '{each}' peermon run --no-probe --detach true; peermon wait --all");
+    assert_eq!(bash(&cluster, &script).stdout.lines().count(), 2);
 }
 
 #[test]
