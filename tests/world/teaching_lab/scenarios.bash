@@ -75,9 +75,8 @@ start_exam_without_node2() {
     printed 'cancelled 1 job'
     eventually job_has_ended
 
-    # No desktop is eligible now.
-    exits 1 on server systemctl start peermon-dns
-    eventually on server sh -c 'systemctl show --property ExecMainStatus peermon-dns | grep -qx ExecMainStatus=4'
+    # No desktop is eligible now, but an exam is no failure.
+    on server systemctl start peermon-dns
     resolves_to "$NET.2"
 }
 
