@@ -15,6 +15,7 @@ pub mod execution;
 pub mod find_daemon;
 pub mod frames;
 pub mod kerberos;
+mod log;
 pub mod lookup;
 mod paths;
 mod program_files;

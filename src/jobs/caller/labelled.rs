@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
 
 use super::streams::{Streams, write_flushed};
-use crate::jobs::execution::log;
+use crate::jobs::log;
 use crate::model::HostName;
 use crate::os::blocking::Blocking;
 

@@ -13,11 +13,11 @@ use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use serde_bytes::ByteBuf;
 
-use super::log;
 use crate::jobs::frames::{
     self, ControlMessage, HEARTBEAT_INTERVAL, JobEnd, SupervisorMessage, UNACKED_INPUT_CHUNKS_MAX, WindowSize,
     WorkerStopReason,
 };
+use crate::jobs::log;
 use crate::os::process::background;
 use crate::os::stdout::UnbufferedStdout;
 use crate::os::threads;

@@ -14,9 +14,10 @@ use nix::sys::stat::{Mode, umask};
 use nix::unistd::{AccessFlags, access, setsid};
 
 use super::channel::{self, send_to_caller};
-use super::{job_pipe, log};
+use super::job_pipe;
 use crate::config::Environment;
 use crate::jobs::frames::{CANCEL_SIGNAL, JobEnd, JobSpec, SUPERVISOR_BANNER, SupervisorMessage, TIME_LIMIT_EXIT_CODE};
+use crate::jobs::log;
 use crate::jobs::paths;
 use crate::jobs::records::{self, EndRecord, HostProcess, JobProgress, JobRecord, JobStore, StartRecord};
 use crate::jobs::report::JobReport;

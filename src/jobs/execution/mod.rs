@@ -16,7 +16,6 @@ mod hold;
 pub mod holder;
 mod host_watch;
 mod job_pipe;
-pub(super) mod log;
 mod oom;
 mod priority;
 pub(super) mod processes;

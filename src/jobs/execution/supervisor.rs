@@ -34,13 +34,14 @@ use super::oom::{self, OomWatch};
 use super::priority::JobPriority;
 use super::setup::{self, StartedJob, Streams};
 use super::usage::UsageMonitor;
-use super::{containers, job_pipe, log, terminal};
+use super::{containers, job_pipe, terminal};
 use crate::config::Environment;
 use crate::jobs::control::administrator;
 use crate::jobs::frames::{
     self, CANCEL_SIGNAL, Detachment, JobEnd, JobRole, JobSpec, PROTOCOL_VERSION, SUPERVISOR_BANNER, SupervisorMessage,
     WorkerStopReason,
 };
+use crate::jobs::log;
 use crate::jobs::records::JobStore;
 use crate::jobs::report::{CONTAINER_WARNING, Intervention, JobReport};
 use crate::jobs::sweep::RecentJob;
