@@ -43,7 +43,8 @@ fn brief_pause_counts_towards_lost_contact() {
         for (interval, pause) in [(20.0, 18.0), (20.0, 30.0), (20.0, 90.0), (3.0, 11.0)] {
             let case = format!("seed {seed}, interval {interval}, pause {pause}");
             let mut fleet = converged_fleet(seed, 2 + seed as usize % 3 * 3, interval, 0);
-            fleet.suspend(0).run(seconds(pause)).partition(1).resume(0).run(seconds(0.5));
+            // The link is cut first, so that no datagram is on its way at the resume.
+            fleet.partition(1).suspend(0).run(seconds(pause)).resume(0).run(seconds(0.5));
             let claims_contact = |fleet: &Fleet| !is_awaiting_report(fleet);
             assert_eq!(fleet.run_until(seconds(8.0), POLL_INTERVAL, claims_contact), None, "{case}");
 
