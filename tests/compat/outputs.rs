@@ -121,6 +121,10 @@ fn observe(host: &Host) -> BTreeSet<String> {
     let checks =
         doctor["checks"].as_array().unwrap().iter().map(|check| format!("check {}", check["check"].as_str().unwrap()));
     add("doctor --json", checks.chain(json_keys("", &doctor)).collect());
+
+    // Only a problem has a fix, and whether a running daemon has one depends on the machine.
+    let without_daemon = serde_json::from_str(&host.run("doctor --json --socket ./missing").stdout).unwrap();
+    add("doctor --json", json_keys("", &without_daemon));
     lines
 }
 
