@@ -3,7 +3,7 @@
 use peermon::cluster::gossip::Event;
 use peermon::sim::Fleet;
 
-use super::{POLL_INTERVAL, converged_fleet, seconds, seeds};
+use super::{POLL_INTERVAL, converge, converged_fleet, seconds, seeds};
 use crate::fleet_ext::FleetExt;
 
 /// Report intervals and pauses, in seconds. The longest pause empties the table.
@@ -55,6 +55,21 @@ fn brief_pause_counts_towards_lost_contact() {
             fleet.run(seconds(interval * 3.0)).suspend(0).run(seconds(pause)).resume(0).run(seconds(0.1));
             assert!(fleet.run_until(seconds(3.0), POLL_INTERVAL, claims_contact).is_some(), "{case}");
         }
+    }
+}
+
+/// The peers are already silent when the pause begins, and it empties the table, so the host knows no address.
+#[test]
+fn host_without_seeds_has_no_contact_after_long_pause() {
+    for seed in seeds(1..=3) {
+        let mut fleet = Fleet::new(seed).interval(seconds(1.0)).seeds(1).hosts(3);
+        converge(&mut fleet);
+        fleet.partition(1).run(seconds(5.0)).suspend(0).run(seconds(100.0)).resume(0).run(seconds(0.5));
+        let claims_contact = |fleet: &Fleet| !is_awaiting_report(fleet);
+        assert_eq!(fleet.run_until(seconds(20.0), POLL_INTERVAL, claims_contact), None, "seed {seed}");
+
+        fleet.heal_network();
+        assert!(fleet.run_until(seconds(60.0), POLL_INTERVAL, claims_contact).is_some(), "seed {seed}");
     }
 }
 

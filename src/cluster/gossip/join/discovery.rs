@@ -120,13 +120,8 @@ impl Discovery {
     }
 
     /// When a member was last heard, if this host would be isolated had no stall restarted the timer.
-    pub fn silence_across_stall(&self, cx: &GossipContext) -> Option<Timestamp> {
-        self.heard_before_stall.filter(|heard_at| self.has_lost_contact(cx, *heard_at))
-    }
-
-    fn has_lost_contact(&self, cx: &GossipContext, last_heard: Timestamp) -> bool {
-        let has_known_addresses = !self.seeds.addresses().is_empty() || cx.roster.len() > 1;
-        has_known_addresses && !self.is_silence_expected(cx) && cx.now.since(last_heard) >= ISOLATION_TIMEOUT
+    pub fn silence_across_stall(&self, now: Timestamp) -> Option<Timestamp> {
+        self.heard_before_stall.filter(|heard_at| !self.is_last_host && now.since(*heard_at) >= ISOLATION_TIMEOUT)
     }
 
     /// Records a datagram from a member. Returns whether this ends isolation.
@@ -161,7 +156,9 @@ impl Discovery {
 
     /// Updates the isolation state. Returns whether isolation has just begun.
     pub fn detect_isolation(&mut self, cx: &GossipContext, out: &mut Effects) -> bool {
-        let isolated = self.has_lost_contact(cx, self.last_heard);
+        let has_known_addresses = !self.seeds.addresses().is_empty() || cx.roster.len() > 1;
+        let isolated =
+            has_known_addresses && !self.is_silence_expected(cx) && cx.now.since(self.last_heard) >= ISOLATION_TIMEOUT;
         let has_become_isolated = isolated && !self.isolated;
 
         if has_become_isolated {
