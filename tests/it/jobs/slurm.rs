@@ -176,7 +176,7 @@ fn mention_of_batch_variable_is_no_guard() {
 #[test]
 fn batch_variable_may_be_an_unused_default() {
     let cluster = Cluster::start(&[0]);
-    let script = "#SBATCH -t 5\necho ${1:-${SEED:-${SLURM_ARRAY_TASK_ID}}}\nshift; true --redshift\n";
+    let script = "#SBATCH -t 5\necho ${1:-${SEED:-${SLURM_ARRAY_TASK_ID}}}\ntrue --redshift --shift\n";
     for arguments in ["bash job.sh 3", "--env SEED=3 bash job.sh"] {
         assert_eq!(advice(&cluster, script, arguments).stdout, "3\n", "{arguments}");
     }
@@ -184,7 +184,18 @@ fn batch_variable_may_be_an_unused_default() {
         assert_mentions(&advice(&cluster, script, arguments), "uses $SLURM_ARRAY_TASK_ID");
     }
     assert_mentions(&advice(&cluster, "#SBATCH -t 5\necho ${1:-0} $SLURM_A\n", "bash job.sh 3"), "uses $SLURM_A");
-    assert_mentions(&advice(&cluster, "#SBATCH -t 5\nshift\necho ${1:-$SLURM_A}\n", "bash job.sh 3"), "uses $SLURM_A");
+}
+
+#[test]
+fn shifted_argument_does_not_hide_batch_variable() {
+    let cluster = Cluster::start(&[0]);
+    for lines in [
+        "shift\necho ${1:-$SLURM_A}",
+        "shift||exit\necho ${1:-$SLURM_A}",
+        "show() { echo ${1:-$SLURM_A}; }\nshift\nshow \"$@\"",
+    ] {
+        assert_mentions(&advice(&cluster, &format!("#SBATCH -t 5\n{lines}\n"), "bash job.sh 3"), "uses $SLURM_A");
+    }
 }
 
 /// Writes `job.sh`, which is not executable, and returns what `peermon run ARGUMENTS` says about it.

@@ -107,9 +107,9 @@ pub(crate) fn check_variables(script: Option<&Script>, args: &JobArgs, plan: &Jo
     };
 
     let mut given = job_variable_names(args, plan);
-    // After `shift`, `$1` may be unset although the job has arguments.
-    let last_use = (1..=9).filter_map(|number| script.text.rfind(&format!("${{{number}"))).max().unwrap_or(0);
-    if !script.text[..last_use].split([' ', '\t', '\n', ';']).any(|word| word == "shift") {
+    // After `shift`, `$1` may be unset although the job has arguments. A function may run later than it is written.
+    let mut words = script.text.split(|char: char| !char.is_alphanumeric() && char != '_' && char != '-');
+    if !words.any(|word| word == "shift") {
         let arguments = (1..).zip(&args.command[script.invocation().len()..]).filter(|(_, word)| !word.is_empty());
         given.extend(arguments.map(|(number, _)| format!("{number}").into()));
     }
