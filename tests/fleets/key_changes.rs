@@ -85,6 +85,23 @@ fn host_is_isolated_while_its_seed_refuses_it() {
 }
 
 #[test]
+fn stall_does_not_hide_missed_key() {
+    for seed in seeds(1..=4) {
+        for has_rebooted in [false, true] {
+            let mut fleet = lab_at_night(seed);
+            (0..3).for_each(|host| start_with_new_key(&mut fleet, host));
+            if has_rebooted {
+                fleet.kill(3).run(seconds(1.0)).start(3);
+            }
+
+            fleet.run(seconds(25.0)).stop_process(3).run(seconds(12.0)).resume(3);
+            let changed_after = fleet.run_until(seconds(20.0), seconds(0.5), |fleet| !is_isolated(fleet, 3));
+            assert_eq!(changed_after, None, "seed {seed}, rebooted: {has_rebooted}");
+        }
+    }
+}
+
+#[test]
 fn former_peer_in_another_network_raises_no_alarm() {
     for seed in seeds(1..=4) {
         let mut fleet = lab_at_night(seed);

@@ -119,9 +119,10 @@ impl Discovery {
         self.last_heard = now;
     }
 
-    /// When a member was last heard, if this host would be isolated had no stall restarted the timer.
-    pub fn silence_across_stall(&self, now: Timestamp) -> Option<Timestamp> {
-        self.heard_before_stall.filter(|heard_at| !self.is_last_host && now.since(*heard_at) >= ISOLATION_TIMEOUT)
+    /// When a member was last heard, if an unexpected silence that spans a stall has lasted `ISOLATION_TIMEOUT`.
+    pub fn silence_across_stall(&self, cx: &GossipContext) -> Option<Timestamp> {
+        let heard_at = self.heard_before_stall?;
+        (!self.is_silence_expected(cx) && cx.now.since(heard_at) >= ISOLATION_TIMEOUT).then_some(heard_at)
     }
 
     /// Records a datagram from a member. Returns whether this ends isolation.
@@ -157,8 +158,9 @@ impl Discovery {
     /// Updates the isolation state. Returns whether isolation has just begun.
     pub fn detect_isolation(&mut self, cx: &GossipContext, out: &mut Effects) -> bool {
         let has_known_addresses = !self.seeds.addresses().is_empty() || cx.roster.len() > 1;
-        let isolated =
-            has_known_addresses && !self.is_silence_expected(cx) && cx.now.since(self.last_heard) >= ISOLATION_TIMEOUT;
+        // A stall restarts the timer, but does not end isolation.
+        let is_silent = self.isolated || cx.now.since(self.last_heard) >= ISOLATION_TIMEOUT;
+        let isolated = has_known_addresses && !self.is_silence_expected(cx) && is_silent;
         let has_become_isolated = isolated && !self.isolated;
 
         if has_become_isolated {

@@ -161,7 +161,7 @@ impl Node {
         let members_without_key = self.live_set.live_ids.iter().filter(lacks_preferred_key).count();
 
         let stall = self.stall_awaiting_report();
-        let silent_since = self.components.discovery.silence_across_stall(now);
+        let silent_since = self.components.discovery.silence_across_stall(&self.context(now));
         let last_heard = match stall {
             Some(stall) => stall.last_heard,
             None => silent_since.or(self.components.discovery.last_heard()),
