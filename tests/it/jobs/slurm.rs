@@ -176,7 +176,7 @@ fn mention_of_batch_variable_is_no_guard() {
 #[test]
 fn batch_variable_may_be_an_unused_default() {
     let cluster = Cluster::start(&[0]);
-    let script = "#SBATCH -t 5\necho ${1:-${SEED:-${SLURM_ARRAY_TASK_ID}}}\ntrue --redshift --shift\n";
+    let script = "#SBATCH -t 5\necho ${1:-${SEED:-${SLURM_ARRAY_TASK_ID}}}\ntrue --redshift --shift shift.py\n";
     for arguments in ["bash job.sh 3", "--env SEED=3 bash job.sh"] {
         assert_eq!(advice(&cluster, script, arguments).stdout, "3\n", "{arguments}");
     }
@@ -187,12 +187,14 @@ fn batch_variable_may_be_an_unused_default() {
 }
 
 #[test]
-fn shifted_argument_does_not_hide_batch_variable() {
+fn other_argument_does_not_hide_batch_variable() {
     let cluster = Cluster::start(&[0]);
     for lines in [
         "shift\necho ${1:-$SLURM_A}",
         "shift||exit\necho ${1:-$SLURM_A}",
         "show() { echo ${1:-$SLURM_A}; }\nshift\nshow \"$@\"",
+        "show() { echo ${1:-$SLURM_A}; }\nshow",
+        "function show { echo ${1:-$SLURM_A}; }\nshow",
     ] {
         assert_mentions(&advice(&cluster, &format!("#SBATCH -t 5\n{lines}\n"), "bash job.sh 3"), "uses $SLURM_A");
     }

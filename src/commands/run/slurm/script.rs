@@ -107,9 +107,7 @@ pub(crate) fn check_variables(script: Option<&Script>, args: &JobArgs, plan: &Jo
     };
 
     let mut given = job_variable_names(args, plan);
-    // After `shift`, `$1` may be unset although the job has arguments. A function may run later than it is written.
-    let mut words = script.text.split(|char: char| !char.is_alphanumeric() && char != '_' && char != '-');
-    if !words.any(|word| word == "shift") {
+    if !may_replace_arguments(&script.text) {
         let arguments = (1..).zip(&args.command[script.invocation().len()..]).filter(|(_, word)| !word.is_empty());
         given.extend(arguments.map(|(number, _)| format!("{number}").into()));
     }
@@ -121,6 +119,12 @@ pub(crate) fn check_variables(script: Option<&Script>, args: &JobArgs, plan: &Jo
     }
     let message = format!("{} uses {}, which only a batch system sets", script.name(), unset.join(" and "));
     Err(Failure::new(Exit::Usage, message, "change the script, or give each a value with --env NAME=VALUE"))
+}
+
+/// Whether `$1` may be unset although the job has arguments, as it is after `shift` or in a function.
+fn may_replace_arguments(text: &str) -> bool {
+    let mut words = text.split(|char: char| char.is_whitespace() || ";&|()<>".contains(char));
+    text.contains("()") || words.any(|word| word == "shift" || word == "function")
 }
 
 fn job_variable_names(args: &JobArgs, plan: &JobPlan) -> Vec<OsString> {
