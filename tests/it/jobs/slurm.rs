@@ -187,14 +187,25 @@ fn batch_variable_may_be_an_unused_default() {
 }
 
 #[test]
-fn other_argument_does_not_hide_batch_variable() {
+fn functions_and_comments_leave_arguments_in_place() {
+    let cluster = Cluster::start(&[0]);
+    for lines in [
+        "log() { :; }\necho ${1:-$SLURM_A}",
+        "main() { echo ${1:-$SLURM_A}; }\nmain \"$@\"",
+        "# Fit the loss function on the night shift\necho ${1:-$SLURM_A}",
+    ] {
+        assert_eq!(advice(&cluster, &format!("#SBATCH -t 5\n{lines}\n"), "bash job.sh 3").stdout, "3\n", "{lines}");
+    }
+}
+
+#[test]
+fn shifted_argument_does_not_hide_batch_variable() {
     let cluster = Cluster::start(&[0]);
     for lines in [
         "shift\necho ${1:-$SLURM_A}",
         "shift||exit\necho ${1:-$SLURM_A}",
         "show() { echo ${1:-$SLURM_A}; }\nshift\nshow \"$@\"",
-        "show() { echo ${1:-$SLURM_A}; }\nshow",
-        "function show { echo ${1:-$SLURM_A}; }\nshow",
+        "eval 'shift'\necho ${1:-$SLURM_A}",
     ] {
         assert_mentions(&advice(&cluster, &format!("#SBATCH -t 5\n{lines}\n"), "bash job.sh 3"), "uses $SLURM_A");
     }

@@ -107,7 +107,7 @@ pub(crate) fn check_variables(script: Option<&Script>, args: &JobArgs, plan: &Jo
     };
 
     let mut given = job_variable_names(args, plan);
-    if !may_replace_arguments(&script.text) {
+    if !shifts_arguments(&script.text) {
         let arguments = (1..).zip(&args.command[script.invocation().len()..]).filter(|(_, word)| !word.is_empty());
         given.extend(arguments.map(|(number, _)| format!("{number}").into()));
     }
@@ -121,10 +121,10 @@ pub(crate) fn check_variables(script: Option<&Script>, args: &JobArgs, plan: &Jo
     Err(Failure::new(Exit::Usage, message, "change the script, or give each a value with --env NAME=VALUE"))
 }
 
-/// Whether `$1` may be unset although the job has arguments, as it is after `shift` or in a function.
-fn may_replace_arguments(text: &str) -> bool {
-    let mut words = text.split(|char: char| char.is_whitespace() || ";&|()<>".contains(char));
-    text.contains("()") || words.any(|word| word == "shift" || word == "function")
+/// Whether the script uses `shift`, after which `$1` may be unset although the job has arguments.
+fn shifts_arguments(text: &str) -> bool {
+    let is_separator = |char: char| !char.is_alphanumeric() && !"_-./".contains(char);
+    text.lines().filter(|line| is_command(line)).flat_map(|line| line.split(is_separator)).any(|word| word == "shift")
 }
 
 fn job_variable_names(args: &JobArgs, plan: &JobPlan) -> Vec<OsString> {
