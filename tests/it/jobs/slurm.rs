@@ -187,11 +187,12 @@ fn batch_variable_may_be_an_unused_default() {
 }
 
 #[test]
-fn functions_and_comments_leave_arguments_in_place() {
+fn unrelated_shift_or_function_keeps_arguments() {
     let cluster = Cluster::start(&[0]);
     for lines in [
         "log() { :; }\necho ${1:-$SLURM_A}",
-        "main() { echo ${1:-$SLURM_A}; }\nmain \"$@\"",
+        "seed=${1:-$SLURM_A}; shift\necho $seed",
+        "shift=0.5\ntrue --mode shift 'print()' # night shift\necho ${1:-$SLURM_A}",
         "# Fit the loss function on the night shift\necho ${1:-$SLURM_A}",
     ] {
         assert_eq!(advice(&cluster, &format!("#SBATCH -t 5\n{lines}\n"), "bash job.sh 3").stdout, "3\n", "{lines}");
@@ -199,13 +200,16 @@ fn functions_and_comments_leave_arguments_in_place() {
 }
 
 #[test]
-fn shifted_argument_does_not_hide_batch_variable() {
+fn other_argument_does_not_hide_batch_variable() {
     let cluster = Cluster::start(&[0]);
     for lines in [
         "shift\necho ${1:-$SLURM_A}",
         "shift||exit\necho ${1:-$SLURM_A}",
         "show() { echo ${1:-$SLURM_A}; }\nshift\nshow \"$@\"",
-        "eval 'shift'\necho ${1:-$SLURM_A}",
+        "case $1 in\n-v) shift;;\nesac\necho ${1:-$SLURM_A}",
+        "if true; then shift; fi; echo ${1:-$SLURM_A}",
+        "show() { echo ${1:-$SLURM_A}; }\nshow",
+        "function show {\ntrue || { exit; }\necho ${1:-$SLURM_A}\n}\ntrap show EXIT",
     ] {
         assert_mentions(&advice(&cluster, &format!("#SBATCH -t 5\n{lines}\n"), "bash job.sh 3"), "uses $SLURM_A");
     }

@@ -106,25 +106,16 @@ pub(crate) fn check_variables(script: Option<&Script>, args: &JobArgs, plan: &Jo
         return Ok(());
     };
 
-    let mut given = job_variable_names(args, plan);
-    if !shifts_arguments(&script.text) {
-        let arguments = (1..).zip(&args.command[script.invocation().len()..]).filter(|(_, word)| !word.is_empty());
-        given.extend(arguments.map(|(number, _)| format!("{number}").into()));
-    }
+    let arguments = (1..).zip(&args.command[script.invocation().len()..]).filter(|(_, word)| !word.is_empty());
+    let arguments: Vec<OsString> = arguments.map(|(number, _)| format!("{number}").into()).collect();
 
-    let unset = variables::find_required(&script.text, &given);
+    let unset = variables::find_required(&script.text, &job_variable_names(args, plan), &arguments);
     let unset: Vec<String> = unset.iter().map(|name| format!("${name}")).collect();
     if unset.is_empty() {
         return Ok(());
     }
     let message = format!("{} uses {}, which only a batch system sets", script.name(), unset.join(" and "));
     Err(Failure::new(Exit::Usage, message, "change the script, or give each a value with --env NAME=VALUE"))
-}
-
-/// Whether the script uses `shift`, after which `$1` may be unset although the job has arguments.
-fn shifts_arguments(text: &str) -> bool {
-    let is_separator = |char: char| !char.is_alphanumeric() && !"_-./".contains(char);
-    text.lines().filter(|line| is_command(line)).flat_map(|line| line.split(is_separator)).any(|word| word == "shift")
 }
 
 fn job_variable_names(args: &JobArgs, plan: &JobPlan) -> Vec<OsString> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 
-/// Words after which `test` is a command, and no argument.
+/// Words after which `test` or `shift` is a command, and no argument.
 const KEYWORDS: [&str; 9] = ["if", "elif", "while", "until", "then", "else", "do", "!", "{"];
 
 pub(super) fn is_batch_variable(name: &str) -> bool {
@@ -13,9 +13,11 @@ pub(super) fn is_batch_variable(name: &str) -> bool {
 /// The batch variables that `script` expands without a default, and never assigns. There are none if it tests whether
 /// any batch variable is set, because it is then written to run without a batch system too.
 ///
-/// `given` names the job's variables and arguments, such as `SEED` and `1`. Single quotes do not hide a variable, because
-/// `trap` and `sh -c` expand it later.
-pub(super) fn find_required(script: &str, given: &[OsString]) -> BTreeSet<String> {
+/// `variables` and `arguments` name what the job is given, such as `SEED` and `1`. Single quotes do not hide a variable,
+/// because `trap` and `sh -c` expand it later.
+pub(super) fn find_required(script: &str, variables: &[OsString], arguments: &[OsString]) -> BTreeSet<String> {
+    let all_given = [variables, arguments].concat();
+    let mut earlier_lines = String::new();
     let mut expanded = BTreeSet::new();
     let mut assigned = BTreeSet::new();
 
@@ -42,7 +44,9 @@ pub(super) fn find_required(script: &str, given: &[OsString]) -> BTreeSet<String
             }
         }
 
-        for (before, name, after) in batch_variables(&words.join(" ")) {
+        let line = words.join(" ") + "\n";
+        for (before, name, after) in batch_variables(&line) {
+            let given = if keeps_arguments(&format!("{earlier_lines}{before}")) { &all_given } else { variables };
             let is_braced = before.ends_with("${");
             let is_arithmetic = before.rfind("((") > before.rfind("))");
 
@@ -54,6 +58,7 @@ pub(super) fn find_required(script: &str, given: &[OsString]) -> BTreeSet<String
                 _ => {}
             }
         }
+        earlier_lines += &line;
     }
     &expanded - &assigned
 }
@@ -74,22 +79,34 @@ fn ends_command(word: &str) -> bool {
     word.ends_with(';') || matches!(word, "&&" | "||")
 }
 
+/// Whether `$1` is still the job's argument at the end of `code`. It is not after `shift`, and a function has its own.
+fn keeps_arguments(code: &str) -> bool {
+    let is_shift = |command: &str| command.split_whitespace().find(|word| !KEYWORDS.contains(word)) == Some("shift");
+    let is_in_function =
+        open_braces(code).iter().any(|(name, after)| name.is_empty() && after.starts_with([' ', '\n']));
+    !is_in_function && !code.split(['\n', ';', '&', '|', ')']).any(is_shift)
+}
+
 /// Whether the shell skips what follows `before`, as it does after `${1:-` if the script has an argument.
 fn is_in_unused_alternative(before: &str, given: &[OsString]) -> bool {
-    let mut open_braces = Vec::new();
-    for (index, char) in before.char_indices() {
-        match char {
-            '{' => open_braces.push(split_name(&before[index + 1..])),
-            '}' => _ = open_braces.pop(),
-            _ => {}
-        }
-    }
-
-    open_braces.into_iter().any(|(name, after)| match operator(after) {
+    open_braces(before).into_iter().any(|(name, after)| match operator(after) {
         Some('-' | '=') => given.contains(&name.into()),
         Some('+') => is_batch_variable(name) && !given.contains(&name.into()),
         _ => false,
     })
+}
+
+/// The name and the further text after each `{` that `code` does not close.
+fn open_braces(code: &str) -> Vec<(&str, &str)> {
+    let mut open = Vec::new();
+    for (index, char) in code.char_indices() {
+        match char {
+            '{' => open.push(split_name(&code[index + 1..])),
+            '}' => _ = open.pop(),
+            _ => {}
+        }
+    }
+    open
 }
 
 /// Whether a line has a test such as `[ -n "$SLURM_JOB_ID" ]`, `[ "$SLURM_JOB_ID" ]` or `[ "x$PBS_JOBID" = x ]`.
@@ -158,7 +175,7 @@ mod tests {
             "option=${SLURM_B:+--quiet}\ncd $SLURM_A",
             "suffix=${SLURM_B:+_$SLURM_B}\ncd $SLURM_A",
         ] {
-            assert_eq!(Vec::from_iter(find_required(script, &[])), ["SLURM_A"], "{script}");
+            assert_eq!(Vec::from_iter(find_required(script, &[], &[])), ["SLURM_A"], "{script}");
         }
     }
 
@@ -188,7 +205,7 @@ mod tests {
             "for SLURM_A in 1 2; do echo $SLURM_A; done",
             "# $SLURM_A\necho \\$SLURM_A $MY_SLURM_A",
         ] {
-            assert!(find_required(script, &[]).is_empty(), "{script}");
+            assert!(find_required(script, &[], &[]).is_empty(), "{script}");
         }
     }
 }
