@@ -7,14 +7,19 @@ use std::io::{self, Seek};
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::unistd::getppid;
-use procfs::process::Process;
+use procfs::process::{Process, Stat};
 
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::script_position::is_interpreter;
 use crate::os::shell;
+
+/// How long a running caller is given to close its copy of our pipe.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) fn reject_if_given(command: &[String]) -> Result<(), Failure> {
     let source = fs::read_link("/proc/self/fd/0").unwrap_or_default();
@@ -53,9 +58,27 @@ fn is_meant_for_job(source: &Path) -> io::Result<bool> {
     Ok(!is_closed_and_empty)
 }
 
-/// A loop or a calling program keeps its pipe open. The shell that runs `command | peermon run` does not.
+/// A loop or a calling program keeps its pipe open. The shell that runs `command | peermon run` closes it before it
+/// waits for us, but on a busy host we may be faster.
 fn is_held_by_caller(pipe: &Path) -> io::Result<bool> {
-    for entry in fs::read_dir(format!("/proc/{}/fd", caller_id()?))? {
+    let caller = caller_id()?;
+    if fs::read_link(format!("/proc/{caller}/fd/0")).is_ok_and(|input| input == pipe) {
+        return Ok(true);
+    }
+
+    let deadline = Instant::now() + CLOSE_TIMEOUT;
+    loop {
+        let is_running = matches!(stat(caller)?.state, 'R' | 'D');
+        let is_held = holds(caller, pipe)?;
+        if !is_held || !is_running || Instant::now() >= deadline {
+            return Ok(is_held);
+        }
+        thread::sleep(Duration::from_millis(2));
+    }
+}
+
+fn holds(process_id: i32, pipe: &Path) -> io::Result<bool> {
+    for entry in fs::read_dir(format!("/proc/{process_id}/fd"))? {
         match fs::read_link(entry?.path()) {
             Ok(target) if target == pipe => return Ok(true),
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -76,6 +99,10 @@ fn caller_id() -> io::Result<i32> {
         if !command.ends_with(&own_command) || is_interpreter(&program) {
             return Ok(id);
         }
-        id = Process::new(id).and_then(|wrapper| wrapper.stat()).map_err(io::Error::other)?.ppid;
+        id = stat(id)?.ppid;
     }
+}
+
+fn stat(process_id: i32) -> io::Result<Stat> {
+    Process::new(process_id).and_then(|process| process.stat()).map_err(io::Error::other)
 }

@@ -82,6 +82,19 @@ fn input_of_detached_job_is_refused() {
     }
 }
 
+/// On a busy host, a shell may close its copy of a pipeline's pipe long after it has started the commands.
+#[test]
+fn input_is_refused_if_the_shell_is_slow() {
+    let cluster = Cluster::start(&[0]);
+    let script = "exec 3< <(seq 3)
+        peermon run --no-probe --detach cat <&3 &
+        started=${EPOCHREALTIME/[.,]}
+        while ((${EPOCHREALTIME/[.,]} < started + 300000)); do :; done
+        exec 3<&-
+        ! wait $!";
+    assert_mentions(&bash(&cluster, script), "no standard input");
+}
+
 #[test]
 fn input_hint_works_with_the_input_still_given() {
     let cluster = Cluster::start(&[0]);
