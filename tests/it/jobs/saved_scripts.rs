@@ -9,16 +9,18 @@ const OCCUPY: &str = "submit --gpu 1 -- sh -c 'touch busy; until [ -e go ]; do s
 #[test]
 fn sweep_runs_each_version() {
     let cluster = Cluster::start(&[1]);
-    let script = format!(
-        r#"{OCCUPY}
-        for command in 'bash job.sh' ./job.sh 'nice sh -o errexit job.sh' 'env A=1 ./job.sh' '-n 1 ./job.sh'; do
-            value=$((value + 1))
-            printf '#!/usr/bin/env bash\necho %s\n' $value >job.sh; chmod +x job.sh
-            submit --gpu 1 --name sweep --log out.$value $command >id
-        done
-        rm job.sh; touch go; peermon wait sweep; cat out.*"#
-    );
-    assert_eq!(bash(&cluster, &script).stdout, "1\n2\n3\n4\n5\n");
+    let commands = ["bash job.sh", "./job.sh", "nice sh -o errexit job.sh", "env A=1 ./job.sh", "-n 1 ./job.sh"];
+    bash(&cluster, OCCUPY);
+
+    for (value, command) in (1..).zip(commands) {
+        let script = format!(
+            r"printf '#!/usr/bin/env bash\necho {value}\n' >job.sh; chmod +x job.sh
+            submit --gpu 1 --name sweep --log out.{value} {command}"
+        );
+        bash(&cluster, &script);
+    }
+
+    assert_eq!(bash(&cluster, "rm job.sh; touch go; peermon wait sweep; cat out.*").stdout, "1\n2\n3\n4\n5\n");
 }
 
 #[test]
