@@ -18,6 +18,7 @@ mod outputs;
 mod placement_facts;
 mod retries;
 mod rust_api;
+mod saved_scripts;
 mod sticky_hosts;
 mod stored_files;
 #[path = "../support/mod.rs"]
@@ -87,6 +88,7 @@ recorders! {
     record_gpu_locks: gpu_locks::record,
     record_job_records: job_records::record,
     record_sweep: sweeps::record,
+    record_saved_scripts: saved_scripts::record,
     record_retry: retries::record,
     record_month: stored_files::record_month,
     record_recent_logins: stored_files::record_recent_logins,

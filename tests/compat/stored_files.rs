@@ -86,7 +86,7 @@ fn released_key_loads() {
 
 #[test]
 fn released_host_lists_load() {
-    for release in fixture::compatible_releases().chain([fixture::directory("e0050a6")]) {
+    for release in fixture::releases_since("9469f4a2").chain([fixture::directory("e0050a6")]) {
         let (seeds, warnings) = seeds::read(&release.join(SEEDS.0), AllowedFileTypes::Any, Port::GOSSIP).unwrap();
         let seeds: Vec<String> = seeds.iter().map(ToString::to_string).collect();
         assert_eq!(seeds, ["192.0.2.2:1300", "192.0.2.3:1288"]);
