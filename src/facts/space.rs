@@ -1,6 +1,7 @@
 //! Publishes a host's swap use, and its free space in `/tmp` and the directories of `sense.paths`.
 //!
-//! The sizes are sent in a coarse form. The free space is also sent precisely.
+//! The sizes are sent in a coarse form. The free space is also sent precisely, in a second fact, because the layout of
+//! the first is released and cannot change.
 
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};

@@ -1,14 +1,25 @@
 //! Keeps a host's history with its name when its address changes.
 //!
-//! History is stored under the host's id, which is derived from its address. When a known name appears with another id,
-//! its history moves there. An unknown name with a known id is a renamed host, unless the id's host had crashed and
-//! more than the domain differs. It is then a new host, and the old history moves to a spare id.
+//! History is stored under the host's id, which is derived from its address. [`Identity`] lists the ways in which a name
+//! and an id can relate to what is stored.
 
 use std::collections::BTreeMap;
 
 use super::event::EventKind;
 use super::{History, RecordedHostState};
 use crate::model::{HostName, HostView, NodeId};
+
+/// Whose history belongs to a host that is not stored under its current id and name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Identity {
+    /// Its name is known, so it has changed its address. Its history is under `old_id`.
+    Moved { old_id: NodeId },
+    /// Its name is unknown, and its id holds a crashed host whose name differs before the domain. It is a new host that
+    /// got the crashed one's address, so the two histories stay apart.
+    Replacement,
+    /// Its name is unknown, and it has replaced no crashed host. Any history under its id is its own, with a former name.
+    NewOrRenamed,
+}
 
 impl History {
     pub(super) fn is_stored_under(&self, id: NodeId, name: &HostName) -> bool {
@@ -22,10 +33,20 @@ impl History {
             return id;
         }
         let namesakes = self.logs.iter().filter(|(_, log)| log.name == *name).map(|(id, _)| *id);
-        match namesakes.max_by_key(|id| self.last_step_of(*id)) {
-            Some(known_id) => known_id,
-            None if self.replaces_crashed_host(id, name) => self.unused_id_after(id),
-            None => id,
+        let id_of_name = namesakes.max_by_key(|id| self.last_step_of(*id));
+        match self.identify(id, name, id_of_name) {
+            Identity::Moved { old_id } => old_id,
+            Identity::Replacement => self.unused_id_after(id),
+            Identity::NewOrRenamed => id,
+        }
+    }
+
+    /// `id_of_name` is the id under which `name` is stored, if there is one.
+    fn identify(&self, id: NodeId, name: &HostName, id_of_name: Option<NodeId>) -> Identity {
+        match id_of_name {
+            Some(old_id) => Identity::Moved { old_id },
+            None if self.replaces_crashed_host(id, name) => Identity::Replacement,
+            None => Identity::NewOrRenamed,
         }
     }
 
@@ -63,35 +84,47 @@ impl History {
         // If the host under the old id was recorded in this very sample, two running hosts share the name. The history
         // then stays where it is.
         ids.retain(|_, id| !self.hosts.get(id).is_some_and(|ring| ring.is_tracked && ring.last_step == self.step));
+
         for host in newcomers {
-            let old_id = ids.remove(&host.name);
-            if old_id.is_none() && !self.replaces_crashed_host(host.id, &host.name) {
-                continue;
-            }
-
-            // The new id may hold another host's history. If hosts A and B swap addresses, B's history first moves to a
-            // spare id, so that A's can take its place. B's own turn then finds it there by name.
-            if let Some(former_owner) = self.logs.get(&host.id) {
-                let spare_id = self.unused_id_after(host.id);
-                if let Some(id) = ids.get_mut(&former_owner.name).filter(|id| **id == host.id) {
-                    *id = spare_id;
+            match self.identify(host.id, &host.name, ids.remove(&host.name)) {
+                Identity::Moved { old_id } => {
+                    // If a dead host replaces a running one, that one has left. It was usually the same machine under a
+                    // temporary name, as during a reinstallation, and restarted too quickly for a sample to show it.
+                    if let Some(spare_id) = self.vacate(host.id, &mut ids)
+                        && self.is_running(spare_id)
+                        && self.is_dead(old_id)
+                    {
+                        self.change_state(spare_id, RecordedHostState::Left);
+                    }
+                    self.move_host(old_id, host.id);
                 }
-                self.move_host(host.id, spare_id);
-
-                // If a dead host replaces a running one, that one has left. It was usually the same machine under a
-                // temporary name, as during a reinstallation, and restarted too quickly for a sample to show it.
-                let was_running =
-                    self.hosts.get(&spare_id).is_some_and(|ring| ring.is_tracked && ring.state.is_alive());
-                if was_running && old_id.is_some_and(|id| self.is_dead(id)) {
-                    self.change_state(spare_id, RecordedHostState::Left);
+                Identity::Replacement => {
+                    self.vacate(host.id, &mut ids);
+                    // Ask for a snapshot. A journal might list the new host before the crash, and so replay as a rename.
+                    self.oldest_unsaved_event = Some(0);
                 }
-            }
-            match old_id {
-                Some(old_id) => self.move_host(old_id, host.id),
-                // Ask for a snapshot. A journal might list the new host before the crash, and so replay as a rename.
-                None => self.oldest_unsaved_event = Some(0),
+                Identity::NewOrRenamed => {}
             }
         }
+    }
+
+    /// Moves any history under `id` to a spare id, which it returns and notes in `ids_by_name`. If hosts A and B swap
+    /// addresses, B's history first moves aside, so that A's can take its place. B's own turn then finds it by name.
+    fn vacate(&mut self, id: NodeId, ids_by_name: &mut BTreeMap<HostName, NodeId>) -> Option<NodeId> {
+        let former_owner = self.logs.get(&id)?;
+        let spare_id = self.unused_id_after(id);
+        if let Some(owner_id) = ids_by_name.get_mut(&former_owner.name)
+            && *owner_id == id
+        {
+            *owner_id = spare_id;
+        }
+
+        self.move_host(id, spare_id);
+        Some(spare_id)
+    }
+
+    fn is_running(&self, id: NodeId) -> bool {
+        self.hosts.get(&id).is_some_and(|ring| ring.is_tracked && ring.state.is_alive())
     }
 
     fn unused_id_after(&self, mut id: NodeId) -> NodeId {

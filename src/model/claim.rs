@@ -42,8 +42,6 @@ pub enum ClaimAnswer {
     Given(u32),
     /// The resources are busy. The value is the number of requests ahead in the queue.
     NotNow(u32),
-    /// Nothing is reserved. No daemon sends this, and a waiter takes it as a refusal.
-    Open,
 }
 
 /// What a waiter wants from one host, besides a grant.

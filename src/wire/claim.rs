@@ -34,12 +34,11 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<Claim, CborError> {
 }
 
 /// Writes two fields: the kind of answer and a value. The value is the granted mask, the number of requests ahead, or
-/// zero. `Open` lets the client start without a reservation. `None` means that no answer has arrived yet.
+/// zero. `None` means that no answer has arrived yet. Kind 2 is retired.
 pub(super) fn write_answer(out: &mut Writer, answer: Option<ClaimAnswer>) {
     let (state, value) = match answer {
         Some(ClaimAnswer::Given(granted)) => (0_u8, granted),
         Some(ClaimAnswer::NotNow(ahead)) => (1, ahead),
-        Some(ClaimAnswer::Open) => (2, 0),
         None => (3, 0),
     };
     out.uint(state);
@@ -50,7 +49,6 @@ pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<Option<ClaimAnswer>
     match (reader.uint::<u64>()?, reader.uint::<u32>()?) {
         (0, granted) if granted <= Claim::ALL => Ok(Some(ClaimAnswer::Given(granted))),
         (1, ahead) => Ok(Some(ClaimAnswer::NotNow(ahead))),
-        (2, 0) => Ok(Some(ClaimAnswer::Open)),
         (3, 0) => Ok(None),
         _ => Err(CborError::OutOfRange),
     }

@@ -297,11 +297,7 @@ fn arbitrary_claim() -> impl Strategy<Value = Claim> {
 }
 
 fn claim_answers() -> impl Strategy<Value = ClaimAnswer> {
-    prop_oneof![
-        (0..=Claim::ALL).prop_map(ClaimAnswer::Given),
-        arbitrary_u32().prop_map(ClaimAnswer::NotNow),
-        Just(ClaimAnswer::Open),
-    ]
+    prop_oneof![(0..=Claim::ALL).prop_map(ClaimAnswer::Given), arbitrary_u32().prop_map(ClaimAnswer::NotNow)]
 }
 
 pub fn messages() -> impl Strategy<Value = Message> {

@@ -1,8 +1,8 @@
 //! Encodes the model name and memory size of each GPU in the host metadata. A *slot* is a GPU's position in the host's
 //! list.
 //!
-//! The names are sent in a short form. The full names follow only if the short
-//! form lost something.
+//! The names are sent in a short form. The full names follow only if the short form lost something. There are two
+//! forms because the short one is a released format, which has no room for long names and no field for the vendor.
 //!
 //! Readers of the short form recognise the vendor and MIG instances (partitions of a card) by *markers* in a name, such as
 //! `Radeon` or `MIG`. Shortening therefore keeps the markers.

@@ -334,7 +334,6 @@ pub(super) mod tests {
         let listing = Claim { request: RequestId { expects_holder: false, waiter: 1, attempt: 0 }.encode(), ..CLAIM };
         for (claim, answer) in [
             (structured_claim(1), ClaimAnswer::NotNow(0)),
-            (structured_claim(1), ClaimAnswer::Open),
             (listing, ClaimAnswer::Given(1)),
             (CLAIM, ClaimAnswer::Given(1)),
         ] {

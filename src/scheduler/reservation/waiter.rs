@@ -214,7 +214,6 @@ impl Waiter {
                 // A request without GPUs may be granted the `JOB_SLOT` bit, which is not a GPU.
                 return Some(ClaimOutcome::Granted(devices & !Claim::JOB_SLOT));
             }
-            Some(ClaimAnswer::Open) => BlockReason::Queued(0),
             Some(ClaimAnswer::NotNow(flags)) if flags & RETRY_SOON_BIT != 0 => BlockReason::Settling,
             Some(ClaimAnswer::NotNow(flags)) => BlockReason::Queued(flags & WAITERS_AHEAD_MASK),
             Some(ClaimAnswer::Given(_)) | None if now.since(self.last_claim_at) < timeout => return None,
@@ -385,12 +384,6 @@ mod tests {
                 Some(ClaimOutcome::Blocked(BlockReason::Silent))
             );
         }
-    }
-
-    #[test]
-    fn open_answer_is_a_refusal() {
-        let outcome = waiter(WaitLimit::None).interpret_answer(at_seconds(0), HOST, Some(ClaimAnswer::Open));
-        assert_eq!(outcome, Some(ClaimOutcome::Blocked(BlockReason::Queued(0))));
     }
 
     #[test]

@@ -283,7 +283,6 @@ fn messages() -> Vec<(&'static str, Message)> {
         ("claim", Message::Claim(Claim { request: 0x0123_4567, fitting: 0b1101, count: 2, waits: true })),
         ("claimed", Message::Claimed { request: 0x0123_4567, answer: ClaimAnswer::Given(0b0101) }),
         ("claimed-not-now", Message::Claimed { request: 7, answer: ClaimAnswer::NotNow(3) }),
-        ("claimed-open", Message::Claimed { request: 7, answer: ClaimAnswer::Open }),
         ("ask-past", Message::Past(BackfillMessage::Asked([0x83, 0, 0, 0x82, 0x46, 0, 0, 0, 0, 0, 0, 0].into()))),
         ("tell-past", Message::Past(BackfillMessage::Told([0x84, 0x80, 0xf5, 0x80, 0x80].into()))),
     ]

@@ -433,7 +433,6 @@ proptest! {
                 LedgerAction::Claim { requester, count, waits, has_details } => {
                     let claim = Claim { request, waits, ..claim(waiter, count) };
                     let answer = if has_details { ledger.submit_claim(now, requester, claim) } else { ledger.submit_plain_claim(now, requester, claim) };
-                    prop_assert_ne!(answer, ClaimAnswer::Open);
                     let is_own = |grant: &ExpectedGrant| (grant.requester, grant.request) == (requester, request);
                     if count == 0 {
                         grants.retain(|grant| grant.is_held || !is_own(grant));
