@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from statistics import fmean, quantiles
 
 import counters
+from busy import Workload
 from network import Lan, write_load
 from systems import INTERVAL, Peermon, System
 
@@ -36,6 +37,7 @@ class Plan:
     duration: int
     cost_only: bool
     shared_load: bool
+    is_busy: bool
 
 
 @dataclass(frozen=True)
@@ -130,6 +132,8 @@ class Fleet:
         if problem := self.problem():
             raise RuntimeError(f"{self.system.name} did not stay converged: {problem}")
         if isinstance(self.system, Peermon):
+            if plan.is_busy and (missing := self.names - self.system.busy_hosts(self.observers[0])):
+                raise RuntimeError(f"{self.system.name} does not show the stand-in program of {len(missing)} hosts")
             try:
                 pids = counters.processes(self.lan.hosts)
                 result.system_calls = (
@@ -215,6 +219,7 @@ def side_by_side(systems: list[System], size: int, plan: Plan) -> list[Result]:
     """Measures one fleet of each system during the same seconds."""
     print(f"starting {size} hosts each of {', '.join(system.name for system in systems)}", file=sys.stderr)
     fleets = [Fleet(system, size) for system in systems]
+    workload = Workload([fleet.lan for fleet in fleets]) if plan.is_busy else None
     # A cold start is expensive, so the fleets start one at a time, beginning with the slowest to warm up.
     warm = []
     for fleet in sorted(fleets, key=lambda fleet: -fleet.system.warmup):
@@ -236,4 +241,6 @@ def side_by_side(systems: list[System], size: int, plan: Plan) -> list[Result]:
         list(threads.map(lambda fleet, result: fleet.probe(result, plan), fleets, results))
     for fleet in fleets:
         fleet.lan.close()
+    if workload:
+        workload.stop()
     return results

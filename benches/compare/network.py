@@ -63,13 +63,13 @@ def isolate() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
 
 
-def show_idle_load() -> None:
-    """Makes /proc/loadavg describe an idle host. Call it after isolate().
+def show_load(load: float) -> None:
+    """Makes /proc/loadavg show this load on every host. Call it after isolate().
 
     Otherwise each host counts the other hosts' daemons as its own jobs. The replacement is still a kernel file, so it
     costs the same system calls to read.
     """
-    write_load(IDLE_LOAD)
+    write_load(load)
     output("mount", "--bind", LOAD_FILE, "/proc/loadavg")
 
 
@@ -134,6 +134,8 @@ class Host(Namespace):
         self.mac = "02:00:" + self.address.packed.hex(":")
         self.directory = Path(tempfile.mkdtemp(dir="/run"))
         self.daemon: subprocess.Popen[bytes] | None = None
+        # A command that prepares the host and then executes its arguments.
+        self.wrapper: list[str | Path] = []
 
     def write(self, name: str, text: str) -> Path:
         path = self.directory / name
@@ -146,7 +148,12 @@ class Host(Namespace):
         environment = {"PATH": os.environ["PATH"], "HOME": str(self.directory), "XDG_RUNTIME_DIR": str(self.directory)}
         with self.entered(), (self.directory / "log").open("w") as log:
             self.daemon = subprocess.Popen(
-                command, cwd=self.directory, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+                [*self.wrapper, *command],
+                cwd=self.directory,
+                env=environment,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
             )
 
     def check_running(self) -> None:

@@ -25,12 +25,13 @@ LIMITS = {
     "gmond": {"CPU %": 1.0},
     "baseline": {"CPU %": 1.15, "Private MiB": 1.1, "Sent B/s": 1.1, "Received B/s": 1.1},
 }
+BUSY_LIMITS = LIMITS | {"gmond": {"CPU %": 0.6}}
 
 
-def missed_limits(size: int, results: list[Result]) -> list[str]:
+def missed_limits(size: int, results: list[Result], plan: Plan) -> list[str]:
     by_name = {result.name: result for result in results}
     missed = []
-    for name, limits in LIMITS.items():
+    for name, limits in (BUSY_LIMITS if plan.is_busy else LIMITS).items():
         if not {"peermon", name} <= by_name.keys():
             continue
         for heading, _, value in COLUMNS:
@@ -46,7 +47,7 @@ def print_header(systems: list[System], plan: Plan) -> None:
     for system in systems:
         print(f"{system.name}: {system.version()}")
     print(
-        f"Means per host over {plan.duration} s, reporting every {INTERVAL} s. CPU is a share of one core.\n",
+        f"Means per {'busy ' if plan.is_busy else ''}host over {plan.duration} s, reporting every {INTERVAL} s. CPU is a share of one core.\n",
         flush=True,
     )
 

@@ -92,6 +92,10 @@ class Peermon(System):
     def load(self, observer: Host, subject: Host) -> float:
         return next((host["load1"] for host in self.hosts(observer) if host["name"] == subject.name), 0.0)
 
+    def busy_hosts(self, observer: Host) -> set[str]:
+        """Returns the hosts whose heaviest program uses at least a quarter of a core, according to the observer."""
+        return {host["name"] for host in self.hosts(observer) if host["consumers"] and host["consumers"][0]["cpus"] >= 0.25}
+
 
 class PeermonWithGpu(Peermon):
     """Every host has an idle stand-in AMD GPU, and so also runs the sensor's processes. No driver is involved."""

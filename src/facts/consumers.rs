@@ -3,11 +3,12 @@
 
 use serde::ser::{Serialize, SerializeStruct, Serializer};
 
+use super::FACTS;
 use super::body::HostFacts;
 use super::fact::{Fact, FactKind};
 use super::fields::{Field, Unit, Value, mib_to_bytes, number};
-use crate::model::HostView;
 use crate::model::cbor::{CborError, Reader, Writer};
+use crate::model::{Body, HostView};
 
 /// Oversized metadata loses high-numbered facts first, so the consumers give way to more important facts.
 const FACT_NUMBER: u32 = 51;
@@ -107,6 +108,14 @@ impl Consumers {
     #[must_use]
     pub fn from_host(host: &HostView) -> Option<Self> {
         read(host.further.get(FACT_NUMBER)?).ok()
+    }
+
+    /// Whether the consumers are the only urgent change between two versions of a host's metadata.
+    pub(crate) fn are_only_news(old: &Body, new: &Body) -> bool {
+        let [old, new] = [old, new].map(|metadata| HostFacts::decode(None, metadata).0);
+        let changed =
+            FACTS.iter().filter(|fact| fact.kind == FactKind::Metadata && (fact.is_urgent_change)(&old, &new));
+        changed.map(|fact| fact.number).eq([FACT_NUMBER])
     }
 
     /// Replaces the consumers in a client's view of `host`.

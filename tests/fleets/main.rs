@@ -13,6 +13,7 @@ mod amplification;
 mod authentication;
 mod bounds;
 mod classes;
+mod consumers;
 mod crashes;
 mod disk_space;
 mod faults;

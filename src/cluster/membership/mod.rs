@@ -26,7 +26,7 @@ use std::time::Duration;
 use crate::cluster::auth::SessionKeys;
 use crate::cluster::gossip::{Event, Identity, Node, NodeInput, NodeOutput, Settings};
 use crate::cluster::session::{DecryptedDatagram, EncryptedDatagrams, Keyring, RejectReason, Session};
-use crate::facts::{self, GpuPublisher, GpuReservation, Gpus, HostFacts, QueueState};
+use crate::facts::{self, Consumers, GpuPublisher, GpuReservation, Gpus, HostFacts, QueueState};
 use crate::model::{
     BackfillMessage, Body, ClaimAnswer, Destination, Family, HostView, Label, Member, Message, NetworkList, NodeId,
     Timestamp,
@@ -169,7 +169,8 @@ impl Membership {
             settings.max_datagram_bytes,
             keys.clone(),
         );
-        let node = Node::new(now, settings, identity, keys, wall_seconds, seed);
+        let mut node = Node::new(now, settings, identity, keys, wall_seconds, seed);
+        node.is_minor_update = Consumers::are_only_news;
 
         Self {
             node,

@@ -2,7 +2,8 @@
 //! results are worth publishing.
 //!
 //! A measurement scans the processes in a thread of its own, which the core never waits for. A result is published only
-//! if it differs clearly from the last, because each change is sent to all hosts.
+//! if it differs clearly from the last, because each change is sent to all hosts. If only the CPU use of known programs
+//! differs, the next measurement must differ too.
 
 use std::io;
 use std::thread::{self, JoinHandle};
@@ -47,6 +48,8 @@ pub(crate) struct ConsumerTracker {
     /// Whether the host has been busy or has changed since `last_start`, or the measurement has failed.
     is_outdated: bool,
     published: Option<Consumers>,
+    /// Whether the last result was withheld although it differed from `published`.
+    has_unconfirmed_change: bool,
     failing_since: Option<Timestamp>,
     has_logged_error: bool,
 }
@@ -69,6 +72,7 @@ impl ConsumerTracker {
             last_start: None,
             is_outdated: false,
             published: None,
+            has_unconfirmed_change: false,
             failing_since: None,
             has_logged_error: false,
         }
@@ -152,22 +156,34 @@ impl ConsumerTracker {
         };
         let (finder, result) = thread.join().expect("a panic ends the process");
         self.finder = Some(finder);
-        if result.is_ok() {
-            self.failing_since = None;
-        }
 
         match result {
-            Ok(current) if self.published.as_ref().is_some_and(|published| is_similar(published, &current)) => false,
-            Ok(current) => {
-                self.published = Some(current);
-                self.has_logged_error = false;
-                true
-            }
+            Ok(current) => self.record_result(current),
             Err(error) => {
                 self.record_failure(now, &error);
                 false
             }
         }
+    }
+
+    /// Returns whether `current` is published.
+    fn record_result(&mut self, current: Consumers) -> bool {
+        self.failing_since = None;
+        let is_confirmation = std::mem::take(&mut self.has_unconfirmed_change);
+
+        if let Some(published) = &self.published {
+            if is_similar(published, &current) {
+                return false;
+            }
+            if !is_confirmation && is_only_cpu_change(published, &current) {
+                self.has_unconfirmed_change = true;
+                return false;
+            }
+        }
+
+        self.published = Some(current);
+        self.has_logged_error = false;
+        true
     }
 
     fn record_failure(&mut self, now: Timestamp, error: &io::Error) {
@@ -213,17 +229,38 @@ fn is_busy(consumers: &Consumers) -> bool {
 }
 
 fn is_similar(published: &Consumers, current: &Consumers) -> bool {
-    let is_unchanged =
-        |consumer: &Consumer| is_similar_usage(usage_in(published, consumer), usage_in(current, consumer));
+    let is_unchanged = |consumer: &Consumer| {
+        let [before, after] = [published, current].map(|consumers| usage_in(consumers, consumer).unwrap_or_default());
+        is_similar_usage(before, after)
+    };
     published.are_processes_hidden == current.are_processes_hidden
         && is_busy(published) == is_busy(current)
         && is_similar_usage(published.remainder, current.remainder)
         && published.list.iter().chain(&current.list).all(is_unchanged)
 }
 
-fn usage_in(consumers: &Consumers, wanted: &Consumer) -> Usage {
-    let found = consumers.list.iter().find(|other| other.user == wanted.user && other.program == wanted.program);
-    found.map(|consumer| consumer.usage).unwrap_or_default()
+/// Whether the results are similar apart from the CPU use of the remainder and of the programs that both list. The
+/// heaviest program must be the same, and the host must not have become busy or idle.
+fn is_only_cpu_change(published: &Consumers, current: &Consumers) -> bool {
+    let mut with_old_cpu_use = current.clone();
+    with_old_cpu_use.remainder.cpu_hundredths = published.remainder.cpu_hundredths;
+    for consumer in &mut with_old_cpu_use.list {
+        if let Some(usage) = usage_in(published, consumer) {
+            consumer.usage.cpu_hundredths = usage.cpu_hundredths;
+        }
+    }
+
+    published.list.first().map(names) == current.list.first().map(names)
+        && is_busy(published) == is_busy(current)
+        && is_similar(published, &with_old_cpu_use)
+}
+
+fn usage_in(consumers: &Consumers, wanted: &Consumer) -> Option<Usage> {
+    consumers.list.iter().find(|other| names(other) == names(wanted)).map(|consumer| consumer.usage)
+}
+
+fn names(consumer: &Consumer) -> (Option<&str>, Option<&str>) {
+    (consumer.user.as_deref(), consumer.program.as_deref())
 }
 
 /// Whether each amount has changed by less than a fifth, or by less than `CHANGE_MIN`. For example, 4 CPUs are similar
@@ -249,6 +286,61 @@ mod tests {
         assert!(is_similar(&consumers("ada", 800), &consumers("ada", 700)));
         assert!(!is_similar(&consumers("ada", 800), &consumers("ada", 400)));
         assert!(!is_similar(&consumers("ada", 800), &consumers("bob", 800)));
+    }
+
+    /// A result from each program's name, CPU hundredths and MiB.
+    fn programs(list: &[(&str, u32, u32)]) -> Consumers {
+        let list = list.iter().map(|&(program, cpu_hundredths, memory_mib)| Consumer {
+            user: None,
+            program: Some(program.to_owned()),
+            usage: Usage { cpu_hundredths, memory_mib },
+        });
+        Consumers { list: list.collect(), ..Consumers::default() }
+    }
+
+    /// Which of the successive `results` are published after `first`.
+    fn publications<const N: usize>(first: &Consumers, results: [Consumers; N]) -> [bool; N] {
+        let mut tracker =
+            ConsumerTracker::new(LocalMachine::new("/none".as_ref(), SystemdSlice::User), DaemonScope::User);
+        assert!(tracker.record_result(first.clone()));
+
+        results.map(|result| {
+            let is_published = tracker.record_result(result.clone());
+            assert!(!is_published || tracker.published == Some(result));
+            is_published
+        })
+    }
+
+    #[test]
+    fn fluctuating_cpu_use_is_not_published() {
+        let results = [80, 30, 80, 30].map(|cpu_hundredths| consumers("ada", cpu_hundredths));
+        assert_eq!(publications(&consumers("ada", 30), results), [false; 4]);
+    }
+
+    #[test]
+    fn cpu_use_lags_by_one_measurement() {
+        let results = [80, 80, 80, 400, 800].map(|cpu_hundredths| consumers("ada", cpu_hundredths));
+        assert_eq!(publications(&consumers("ada", 30), results), [false, true, false, false, true]);
+    }
+
+    #[test]
+    fn other_changes_are_published_at_once() {
+        let before = programs(&[("train", 80, 1000), ("make", 40, 100)]);
+        let remainder = Usage { cpu_hundredths: 0, memory_mib: 9000 };
+        let cases = [
+            ("new heaviest", programs(&[("sim", 90, 10), ("train", 80, 1000), ("make", 40, 100)])),
+            ("known program is now heaviest", programs(&[("make", 400, 100), ("train", 80, 1000)])),
+            ("new lighter program", programs(&[("train", 80, 1000), ("make", 40, 100), ("sim", 30, 10)])),
+            ("heaviest ended", programs(&[("make", 40, 100)])),
+            ("lighter program ended", programs(&[("train", 80, 1000)])),
+            ("program takes memory", programs(&[("train", 30, 9000), ("make", 40, 100)])),
+            ("remainder takes memory", Consumers { remainder, ..before.clone() }),
+            ("host is idle", programs(&[("train", 0, 1000), ("make", 5, 100)])),
+        ];
+
+        for (case, after) in cases {
+            assert_eq!(publications(&before, [after, before.clone()]), [true, true], "{case}, and back");
+        }
     }
 
     #[test]

@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::model::{Age, Aged, HostMetadata, Member, Message, NodeId, Record, Sender, SessionId, Timestamp, Version};
@@ -101,7 +102,8 @@ impl Node {
                     sender_id == Some(id)
                 }
             };
-            let has_metadata = self.roster.get(id).is_some_and(|host| host.metadata.is_some());
+            let previous_metadata = self.stored_metadata(id).cloned();
+            let has_metadata = previous_metadata.is_some();
             let session = self.roster.session_of(id);
 
             if let Record::Card(metadata) = &value {
@@ -162,6 +164,9 @@ impl Node {
 
             match merge_result {
                 MergeResult::New => {
+                    if self.needs_fast_sync(&record_ref, previous_metadata.as_deref()) {
+                        self.components.digest_sync.start_fast_sync(now);
+                    }
                     self.handle_new_record(now, &record_ref, previous_accuser, &mut outcome);
                     // A changed session usually means a restart. Suspicions that the host signed with its old key can
                     // no longer be checked, so they may need our signature.
@@ -400,6 +405,20 @@ impl Node {
         self.refresh_live_set(now);
     }
 
+    fn stored_metadata(&self, id: NodeId) -> Option<&Arc<HostMetadata>> {
+        Some(&self.roster.get(id)?.metadata.as_ref()?.record)
+    }
+
+    /// Whether a newly merged record is worth comparing tables more often for a while, in case a peer has missed it.
+    /// Reports and minor updates of metadata are too frequent for that.
+    fn needs_fast_sync(&self, record_ref: &RecordRef, previous_metadata: Option<&HostMetadata>) -> bool {
+        if !record_ref.is_metadata() {
+            return !record_ref.is_report();
+        }
+        let Some((old, new)) = previous_metadata.zip(self.stored_metadata(record_ref.id)) else { return true };
+        old.session != new.session || !(self.is_minor_update)(&old.slow, &new.slow)
+    }
+
     fn handle_new_record(
         &mut self,
         now: Timestamp,
@@ -407,12 +426,6 @@ impl Node {
         suspected_by: Option<NodeId>,
         outcome: &mut MergeOutcome,
     ) {
-        // Any record but a report changes the membership or metadata, so compare tables with peers more often for a
-        // while.
-        if !record_ref.is_report() {
-            self.components.digest_sync.start_fast_sync(now);
-        }
-
         if record_ref.is_metadata() {
             outcome.new_metadata_count += 1;
             self.register_member_session(record_ref.id);

@@ -25,7 +25,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::cluster::auth::SessionKeys;
-use crate::model::{Aged, Destination, Message, Record, Sender, SessionId, Timestamp, Urgency};
+use crate::model::{Aged, Body, Destination, Message, Record, Sender, SessionId, Timestamp, Urgency};
 
 use super::broadcast::relay::BroadcastContext;
 use super::broadcast::relay_selector::PeerSelector;
@@ -53,6 +53,8 @@ pub struct Node {
     out: Vec<NodeOutput>,
     deadline: Timestamp,
     long_stall: Option<LongStall>,
+    /// Judges a host's old and new metadata facts, which gossip cannot read. A minor update starts no fast sync.
+    pub(crate) is_minor_update: fn(old: &Body, new: &Body) -> bool,
 }
 
 impl Node {
@@ -78,6 +80,7 @@ impl Node {
             out: Vec::new(),
             deadline: now,
             long_stall: None,
+            is_minor_update: |_, _| false,
         };
 
         node.with_components(now, |components, cx, out| components.local_host.renew_metadata(cx, out));
