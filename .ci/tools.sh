@@ -43,6 +43,7 @@ missing_packages() {
     missing_tools "$OTHER_TOOLS"
     # Ansible would download this, but the tests' hosts have no network.
     /usr/bin/python3 -c 'import apt' 2>/dev/null || echo python3-apt
+    dpkg -s libopenmpi-dev libmpich-dev >/dev/null 2>&1 || printf '%s\n' libopenmpi-dev libmpich-dev
     # Debian's default busybox is dynamically linked.
     ! ldd /bin/busybox >/dev/null 2>&1 || echo busybox-static
     [ -e /usr/aarch64-linux-gnu/lib/ld-linux-aarch64.so.1 ] || echo libc6-arm64-cross
@@ -128,6 +129,7 @@ install_venv() {
 
 install_dask() { install_venv dask distributed==2026.11.0 cryptography asyncssh; }
 install_jupyter() { install_venv jupyter jupyter-server; }
+install_mpi4py() { install_venv mpi4py mpi4py==4.1.2; }
 install_snakemake() { install_venv snakemake snakemake==9.27.1 snakemake-executor-plugin-cluster-sync==0.1.5; }
 
 # Debian 12's OpenSSH has neither PerSourcePenalties nor today's messages.

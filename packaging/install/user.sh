@@ -45,7 +45,7 @@ in_condition() {
 lay_out_unit() {
     mkdir -p "$stage$(dirname "$unit")"
     sed "s|@PEERMON@|$(in_unit "$peermon")|; s|@CONFIG@|$(in_unit "$config")|
-        s|@HOSTS@|$(in_condition "$hosts")|; s|@STATE@|$(in_condition "$state")|" \
+        s|@HOSTS@|$(in_condition "$hosts")|" \
         "$source_folder/packaging/systemd/user/peermon.service" >"$stage$unit"
 }
 

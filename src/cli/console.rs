@@ -1,10 +1,13 @@
 //! Command output: data goes to stdout, diagnostics to stderr.
 
 use std::env;
+use std::ffi::CStr;
 use std::fmt;
 use std::io::{self, IsTerminal, Write};
 use std::panic;
 use std::process;
+
+use nix::syslog::{Facility, LogFlags, Severity, openlog, syslog};
 
 use super::exit::{Exit, Failure};
 use crate::cli::render::{ColourStyle, escape_to_one_line};
@@ -15,12 +18,21 @@ use crate::os::journal;
 #[derive(Clone, Debug)]
 pub struct Console {
     program: String,
+    uses_syslog: bool,
 }
 
 impl Console {
     /// Prefixes messages with `program`, such as `peermon query`.
     pub fn new(program: impl Into<String>) -> Self {
-        Self { program: program.into() }
+        Self { program: program.into(), uses_syslog: false }
+    }
+
+    /// A console that sends its diagnostics to syslog under `tag`, instead of stderr.
+    #[must_use]
+    pub fn to_syslog(&self, tag: &'static CStr) -> Self {
+        // This fails only for a tag that is no C string.
+        let _ = openlog(Some(tag), LogFlags::empty(), Facility::LOG_USER);
+        Self { uses_syslog: true, ..self.clone() }
     }
 
     /// Whether stdout is a terminal.
@@ -70,12 +82,12 @@ impl Console {
 
     /// Prints an informational message to stderr.
     pub fn info(&self, message: impl fmt::Display) {
-        write_diagnostic(JournalPriority::Info, &format!("{}: {message}", self.program), None);
+        self.report(Severity::LOG_INFO, message, None);
     }
 
     /// Like [`Self::info`], for an event that the journal should keep when it drops routine messages.
     pub fn notice(&self, message: impl fmt::Display) {
-        write_diagnostic(JournalPriority::Notice, &format!("{}: {message}", self.program), None);
+        self.report(Severity::LOG_NOTICE, message, None);
     }
 
     /// Replaces the progress line on the terminal.
@@ -85,21 +97,26 @@ impl Console {
 
     /// Prints multi-line text to stderr, without a prefix.
     pub fn print_stderr(&self, text: &str) {
-        write_stderr(text);
+        if self.uses_syslog { write_syslog(Severity::LOG_INFO, text) } else { write_stderr(text) }
     }
 
     /// Prints a warning to stderr.
     pub fn warn(&self, message: impl fmt::Display) {
-        write_diagnostic(JournalPriority::Warning, &format!("{}: warning: {message}", self.program), None);
+        self.report(Severity::LOG_WARNING, format_args!("warning: {message}"), None);
     }
 
     /// Prints an error to stderr, followed by its hint if it has one.
     pub fn print_failure(&self, failure: &Failure) {
-        write_diagnostic(
-            JournalPriority::Error,
-            &format!("{}: {}", self.program, failure.message),
-            Some(&failure.hint),
-        );
+        self.report(Severity::LOG_ERR, &failure.message, Some(&failure.hint));
+    }
+
+    fn report(&self, severity: Severity, message: impl fmt::Display, hint: Option<&str>) {
+        let message = format!("{}: {message}", self.program);
+        if self.uses_syslog {
+            write_syslog(severity, &format_diagnostic("", &message, hint));
+        } else {
+            write_diagnostic(severity, &message, hint);
+        }
     }
 }
 
@@ -113,7 +130,7 @@ pub fn install_panic_hook() {
         let message = text.or_else(|| payload.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message");
 
         write_diagnostic(
-            JournalPriority::Error,
+            Severity::LOG_ERR,
             &format!("peermon: internal error: {message}{location}"),
             Some("this is a bug; please report this line and the command that you ran"),
         );
@@ -121,11 +138,15 @@ pub fn install_panic_hook() {
     }));
 }
 
-/// Writes a message and its hint in one call, so that concurrent processes do not interleave. Text after [`CONTINUATION_LINE_PREFIX`] is
-/// indented on its own line.
-fn write_diagnostic(priority: JournalPriority, message: &str, hint: Option<&str>) {
+/// Writes a message and its hint in one call, so that concurrent processes do not interleave.
+fn write_diagnostic(severity: Severity, message: &str, hint: Option<&str>) {
     let is_stderr_journal = journal::is_stderr_journal_stream(env::var_os("JOURNAL_STREAM").as_deref());
-    let priority = if is_stderr_journal { format!("<{}>", priority as u8) } else { String::new() };
+    let priority = if is_stderr_journal { format!("<{}>", severity as u8) } else { String::new() };
+    write_stderr(&format_diagnostic(&priority, message, hint));
+}
+
+/// Starts each line with `priority`. Text after [`CONTINUATION_LINE_PREFIX`] is indented on its own line.
+fn format_diagnostic(priority: &str, message: &str, hint: Option<&str>) -> String {
     let hint = hint
         .filter(|hint| !hint.is_empty())
         .map_or(String::new(), |hint| format!("{priority}hint: {}\n", escape_to_one_line(hint)));
@@ -133,7 +154,13 @@ fn write_diagnostic(priority: JournalPriority, message: &str, hint: Option<&str>
     // The journal needs the priority on every line, so insert it between the prefix's newline and its indentation.
     let text = lines.join(&format!("{}{priority}{}", &CONTINUATION_LINE_PREFIX[..1], &CONTINUATION_LINE_PREFIX[1..]));
 
-    write_stderr(&format!("{priority}{text}\n{hint}"));
+    format!("{priority}{text}\n{hint}")
+}
+
+fn write_syslog(severity: Severity, text: &str) {
+    for line in text.lines() {
+        let _ = syslog(severity, line);
+    }
 }
 
 /// Errors are ignored because they cannot be reported.
@@ -143,12 +170,3 @@ fn write_stderr(text: &str) {
 
 /// Starts a continuation line, such as a quoted expression and its error marker.
 const CONTINUATION_LINE_PREFIX: &str = "\n    ";
-
-/// A syslog(3) priority, which the systemd journal reads from the start of each line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum JournalPriority {
-    Error = 3,
-    Warning = 4,
-    Notice = 5,
-    Info = 6,
-}

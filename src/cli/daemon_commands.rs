@@ -99,12 +99,20 @@ pub(crate) fn restart_private(pid: i32, client_port: Port) -> Option<String> {
     Some(format!("peermon daemon --user --stop -l {client_port} && {start}"))
 }
 
-/// The steps that replace the key of `joiner` with that of `inviter`, whose daemon is at `address`.
-pub(crate) fn share_key(scope: DaemonScope, inviter: &str, address: &str, joiner: &str) -> String {
+/// The steps that replace the key of `joiner` with that of `inviter`, whose daemon is at `address`. `client_port` is
+/// needed for daemons that were started with `-l`.
+pub(crate) fn share_key(
+    scope: DaemonScope,
+    client_port: Option<Port>,
+    inviter: &str,
+    address: &str,
+    joiner: &str,
+) -> String {
     let arguments = format!("--replace {}", shell::quote(address));
     let (invite, join) = match scope {
         DaemonScope::System => (shell::sudo_peermon("invite"), shell::sudo_peermon("join")),
         DaemonScope::User => ("peermon invite".to_owned(), "peermon join --user".to_owned()),
     };
-    format!("run on {inviter}: {invite}; then on {joiner}: {join} {arguments}")
+    let port_option = client_port.map(|port| format!(" -p {port}")).unwrap_or_default();
+    format!("run on {inviter}: {invite}{port_option}; then on {joiner}: {join} {arguments}")
 }

@@ -43,6 +43,13 @@ pub(crate) fn unusable_home_hint(error: &SettingsFileError, environment: &Enviro
     )
 }
 
+/// The kind of daemon that a hint tells the user to start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DaemonRole {
+    Worker,
+    Collector,
+}
+
 /// The environment and the settings files, read once.
 #[derive(Clone, Debug)]
 pub struct LoadedSettings {
@@ -50,6 +57,8 @@ pub struct LoadedSettings {
     pub environment: Environment,
     /// The merged settings files.
     pub files: FileSettings,
+    /// The daemon to suggest if none answers.
+    pub suggested_role: DaemonRole,
     console: Console,
 }
 
@@ -66,7 +75,7 @@ impl LoadedSettings {
         for finding in file_warnings {
             console.warn(finding);
         }
-        Ok(Self { environment, files, console: console.clone() })
+        Ok(Self { environment, files, suggested_role: DaemonRole::Worker, console: console.clone() })
     }
 
     /// Selects the daemon to query.
@@ -89,7 +98,7 @@ impl LoadedSettings {
         daemon: &DaemonSelector,
         send_request: impl FnOnce(&mut Client) -> Result<T, ClientError>,
     ) -> Result<DaemonAnswer<T>, Failure> {
-        let to_failure = |error: ClientError| client_failure(&error, daemon);
+        let to_failure = |error: ClientError| client_failure_for_role(&error, daemon, self.suggested_role);
         let mut client = Client::connect(daemon, &self.environment).map_err(to_failure)?;
         tracing::debug!("asking the daemon at {}", client.daemon());
         let reply = send_request(&mut client).map_err(to_failure)?;
@@ -150,6 +159,10 @@ pub(crate) fn default_daemon(environment: &Environment, console: &Console) -> Da
 /// Adds an exit code and a hint to a client error.
 #[must_use]
 pub fn client_failure(error: &ClientError, daemon: &DaemonSelector) -> Failure {
+    client_failure_for_role(error, daemon, DaemonRole::Worker)
+}
+
+fn client_failure_for_role(error: &ClientError, daemon: &DaemonSelector, role: DaemonRole) -> Failure {
     if let Some(hint) = daemon.shared_network_owner().and_then(|owner| shared_network_hint(error, owner)) {
         let exit = if matches!(error, ClientError::NoDaemon(_)) { Exit::NoDaemon } else { Exit::Refused };
         return Failure::new(exit, error, hint);
@@ -159,7 +172,7 @@ pub fn client_failure(error: &ClientError, daemon: &DaemonSelector) -> Failure {
         ClientError::Settings(_) => {
             (Exit::Usage, "use an IP address instead of the name, or correct the settings".to_owned())
         }
-        ClientError::NoDaemon(_) => (Exit::NoDaemon, no_daemon_hint(daemon)),
+        ClientError::NoDaemon(_) => (Exit::NoDaemon, no_daemon_hint(daemon, role)),
         ClientError::Untrusted(attempts) => {
             let owner = attempts.iter().find_map(|attempt| match attempt.why {
                 SkipReason::Stranger { uid } => Some(processes::user_name(uid)),
@@ -281,7 +294,7 @@ pub(crate) fn gossip_port_hint(port: Port) -> Option<String> {
 }
 
 /// Guesses which daemon the user meant, and says how to select or start it.
-fn no_daemon_hint(daemon: &DaemonSelector) -> String {
+fn no_daemon_hint(daemon: &DaemonSelector, role: DaemonRole) -> String {
     if let DaemonSelector::OfPort(port) = *daemon
         && port != Port::CLIENT
         && let Some(hint) = gossip_port_hint(port)
@@ -313,11 +326,11 @@ fn no_daemon_hint(daemon: &DaemonSelector) -> String {
                 selection_hint
             }
         }
-        _ => start_hint(daemon),
+        _ => start_hint(daemon, role),
     }
 }
 
-fn start_hint(daemon: &DaemonSelector) -> String {
+fn start_hint(daemon: &DaemonSelector, role: DaemonRole) -> String {
     match daemon {
         DaemonSelector::OfPort(Port::CLIENT) => {
             if let Some(socket) = demo::find_running_demo_socket() {
@@ -336,7 +349,13 @@ fn start_hint(daemon: &DaemonSelector) -> String {
             } else {
                 system_install::default_scope(&environment)
             };
-            format!("start it with: {}", daemon_commands::start(scope))
+
+            let hint = format!("start it with: {}", daemon_commands::start(scope));
+            // A service keeps its role, but a plain `-c` lasts for one run.
+            if role == DaemonRole::Collector && daemon_commands::service(scope, "start").is_none() {
+                return format!("{hint} -c; omit -c only if this host should get logins and jobs");
+            }
+            hint
         }
         DaemonSelector::OfPort(port) => {
             format!(
@@ -354,6 +373,11 @@ fn start_hint(daemon: &DaemonSelector) -> String {
 #[cfg(test)]
 impl LoadedSettings {
     pub(super) fn without_environment(files: FileSettings, console: &Console) -> Self {
-        Self { environment: Environment::default(), files, console: console.clone() }
+        Self {
+            environment: Environment::default(),
+            files,
+            suggested_role: DaemonRole::Worker,
+            console: console.clone(),
+        }
     }
 }

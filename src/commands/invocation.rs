@@ -9,6 +9,7 @@ use clap::{Arg, ArgAction, Args, CommandFactory, FromArgMatches, Subcommand};
 use crate::commands::args::{Cli, Command};
 use crate::commands::mpigen::args::MpigenArgs;
 use crate::commands::ssh::args::SshArgs;
+use crate::jobs::mpi::agent;
 
 /// The names of the executable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,6 +126,12 @@ impl Invocation {
         // Ansible runs the inventory script with options but no subcommand.
         if name == INVENTORY_LINK_NAME {
             arguments.insert(0, "inventory".into());
+            return Self { program: Program::Peermon, arguments, unknown_program_name: None };
+        }
+
+        // MPI runs its agent with a host and a command.
+        if name == agent::LINK_NAME {
+            arguments.splice(..0, ["hold".into(), "mpi-agent".into(), "--".into(), argv0.clone()]);
             return Self { program: Program::Peermon, arguments, unknown_program_name: None };
         }
 

@@ -37,13 +37,17 @@ pub(super) fn is_port_for_other_hosts(environment: &Environment, port: Port) -> 
         && nfs::read_dir(&hosts).into_iter().flatten().flatten().any(has_port)
 }
 
-/// Whether the installer or a private daemon has run under this host's present name, so that the user's systemd unit
-/// can start.
+/// Whether the installer has run on this host, so that the user's systemd unit can start. The host's name may since
+/// have gained or lost its domain.
 pub(crate) fn has_run_on_this_host(environment: &Environment) -> bool {
-    let record = environment.data_folder.as_ref().map(|data| data.join(HOSTS_DIRECTORY));
-    let mut state_files = environment.host_state_folder.iter().flat_map(fs::read_dir).flatten().flatten();
-    record.is_some_and(|hosts| hosts.join(gethostname().unwrap_or_default()).exists())
-        || state_files.any(|file| file.file_name().as_encoded_bytes()[0].is_ascii_digit())
+    let Some(data) = &environment.data_folder else { return false };
+    let host_name = gethostname().unwrap_or_default().to_string_lossy().into_owned();
+    let is_short_form = |short: &str, long: &str| long.split('.').next() == Some(short);
+
+    nfs::read_dir(&data.join(HOSTS_DIRECTORY)).into_iter().flatten().flatten().any(|record| {
+        let name = record.file_name().to_string_lossy().into_owned();
+        name == host_name || is_short_form(&name, &host_name) || is_short_form(&host_name, &name)
+    })
 }
 
 /// The file whose presence makes this host's private daemon with `port` a collector. Its name omits the host's domain,

@@ -7,7 +7,6 @@ use super::files::load_seeds;
 use super::net::seeds::resolve_with_timeout;
 use super::startup::account_to_switch_to;
 use crate::config::paths::DaemonScope;
-use crate::config::seeds::HostAddress;
 use crate::config::{AllowedFileTypes, DaemonSettings, DefaultOrExplicitPath};
 use crate::os::fs::nfs;
 use crate::os::net::addresses;
@@ -27,24 +26,21 @@ pub(crate) fn should_create_key(settings: &DaemonSettings) -> bool {
 
     match settings.scope {
         DaemonScope::User => true,
-        // A worker whose seeds are all elsewhere needs their key. With its own, it would list only itself in host files.
+        // Every other worker needs the first seed's key. With its own, it would list only itself in host files.
         DaemonScope::System => {
             account_to_switch_to(settings.scope).is_ok() && (settings.is_monitor_only || is_first_host(settings))
         }
     }
 }
 
-/// Whether the seed list is empty or includes this machine.
+/// Whether the seed list is empty or starts with this machine.
 fn is_first_host(settings: &DaemonSettings) -> bool {
     // A pipe can be read only once, and the daemon needs it.
     let Ok((seeds, _)) = load_seeds(&settings.seeds, AllowedFileTypes::RegularOnly, settings.port) else {
         return false;
     };
-    let seeds = seeds.unwrap_or_default();
-    seeds.is_empty() || includes_this_machine(seeds)
-}
+    let Some(first_seed) = seeds.into_iter().flatten().next() else { return true };
 
-fn includes_this_machine(seeds: Vec<HostAddress>) -> bool {
-    let (seed_addresses, _) = resolve_with_timeout(seeds, SEED_LOOKUP_TIMEOUT);
+    let (seed_addresses, _) = resolve_with_timeout(vec![first_seed], SEED_LOOKUP_TIMEOUT);
     seed_addresses.iter().any(|address| addresses::is_local(address.ip()))
 }

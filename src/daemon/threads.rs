@@ -36,7 +36,7 @@ use super::store::history::{FINAL_SAVE_TIMEOUT, HistoryStore};
 use super::store::history_feed::{HistorySampleSender, OomKills};
 use super::store::{drain, rename};
 use super::waker::{Waker, WakingSender};
-use super::{StartOptions, reservations, to_start_error};
+use super::{StartOptions, recorded_host_count, reservations, to_start_error};
 use crate::cluster::auth::SessionKeys;
 use crate::cluster::gossip::{HOSTS_MAX, Settings};
 use crate::cluster::membership::{Membership, StartParams};
@@ -96,6 +96,16 @@ impl Threads {
         address_tracker.watch_interface_changes(file_limit);
         let StartOptions { source, settings, proc_root, .. } = options;
 
+        let drain_path = drain_file_path(&source, &settings);
+        if let (DaemonScope::User, Some(dir)) = (settings.scope, &source.environment.host_state_folder) {
+            rename::move_state_from_old_host_name(dir, settings.client_port.get());
+        }
+        if address_tracker.no_address_reason().is_some()
+            && recorded_host_count(&source, &settings).is_none_or(|count| count <= 1)
+        {
+            address_tracker.serve_alone_while_waiting();
+        }
+
         let now = clock::now();
         let interval = settings.interval.get();
         let max_datagram = settings.max_datagram.get();
@@ -141,10 +151,6 @@ impl Threads {
         let machine = LocalMachine::new(&proc_root, systemd_slice);
         let metrics = Metric::all(&machine, settings.monitored_dirs.clone());
 
-        let drain_path = drain_file_path(&source, &settings);
-        if let (DaemonScope::User, Some(dir)) = (settings.scope, &source.environment.host_state_folder) {
-            rename::move_state_from_old_host_name(dir, settings.client_port.get());
-        }
         let sensors = Sensors::start(machine.clone(), metrics, stalls, Arc::clone(&waker))
             .map_err(to_start_error("start a thread"))?;
 

@@ -29,6 +29,9 @@ const REASON_LEN_MAX: usize = 64;
 /// truncated among the extra results.
 const SSHD_MISSING_REASON: &str = "sshd: is down";
 
+/// Accompanies messages about that result, because the check sees neither Tailscale SSH nor Dropbear on another port.
+pub const OTHER_SSH_SERVER_HINT: &str = "a host with another ssh server needs sense.checks.sshd = \"off\"";
+
 /// Ends a list of results that is incomplete. It is never truncated either.
 pub(super) const OMISSION_REASON: &str = "others: omitted";
 

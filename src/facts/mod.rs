@@ -48,8 +48,8 @@ pub use activity::Activity;
 pub use availability::unavailable_reason;
 pub use body::{HostFacts, Load};
 pub use checks::{
-    HealthCheckLevel, HealthCheckResult, add_warnings, ignore_missing_sshd, lacks_sshd, mark_sshd_missing,
-    may_drain_local_host,
+    HealthCheckLevel, HealthCheckResult, OTHER_SSH_SERVER_HINT, add_warnings, ignore_missing_sshd, lacks_sshd,
+    mark_sshd_missing, may_drain_local_host,
 };
 pub use consumers::{CONSUMERS_MAX, Consumer, Consumers, Usage};
 pub use custom::{

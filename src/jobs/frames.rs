@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::find_daemon::DaemonLocator;
+use super::mpi::{HelperCommand, HelperStatus, MpiLayout};
 use super::program_files::ProgramFile;
 use super::records::{HostProcess, JobRecord};
 use super::report::JobReport;
@@ -74,7 +75,7 @@ pub(crate) struct JobSpec {
     /// The daemon to ask for the reserved GPUs, which are then hidden from the job.
     #[serde(default)]
     pub hide_reserved_gpus: Option<DaemonLocator>,
-    /// The reservation of a job without GPUs.
+    /// The reservation of a job without GPUs. One field would do for both tickets, but released versions send two.
     #[serde(default)]
     pub ticket_without_gpus: Option<ReservationTicket>,
     #[serde(default)]
@@ -91,6 +92,9 @@ pub(crate) struct JobSpec {
     /// A warning for the log of a detached job, whose caller may have no terminal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log_warning: Option<String>,
+    /// Set for `run --mpi`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mpi: Option<MpiLayout>,
 }
 
 /// What a supervisor does for `run --detach`.
@@ -115,6 +119,11 @@ impl JobSpec {
             Detachment::Check { log } => log.as_deref().map(Path::new),
             Detachment::Job { record, .. } => Some(&record.log),
         }
+    }
+
+    /// Whether this host runs MPI's helper in place of the command.
+    pub fn runs_mpi_helper(&self) -> bool {
+        self.mpi.is_some() && matches!(self.role, JobRole::Rank { is_first: false, .. })
     }
 
     /// Whether the job is the user's interactive shell.
@@ -212,6 +221,8 @@ pub(super) enum ControlMessage {
     /// Withdraw the worker, because it is no longer needed.
     Retire,
     Resize(WindowSize),
+    /// Answers a [`SupervisorMessage::HelperCommand`].
+    HelperStatus(HelperStatus),
 }
 
 /// From the supervisor.
@@ -237,6 +248,8 @@ pub(super) enum SupervisorMessage {
     /// What a rank has used. It precedes [`SupervisorMessage::Ended`].
     Usage(JobReport),
     Ended(JobEnd),
+    /// Only from the first host of an MPI job.
+    HelperCommand(HelperCommand),
 }
 
 /// How a job ended on its host.
@@ -268,6 +281,8 @@ pub(crate) enum JobEnd {
         message: String,
         exists: bool,
     },
+    /// The job was ended, because MPI could not start its ranks.
+    MpiFailed(String),
     /// The job was declined, because the user's latest jobs here have failed quickly. Only for a [`SweepJob`].
     FailingHost {
         /// How the last of them failed, or empty.

@@ -4,11 +4,13 @@
 //! include the [`ticket`] that describes the reservation. For `run --detach`, `detached` queues the job and `records`
 //! stores its result. Later commands find jobs with `lookup`, and act on them with `control`.
 //!
-//! [`workers`] keeps a pool of jobs running, and [`sweep`] avoids hosts that fail jobs.
+//! [`workers`] keeps a pool of jobs running, [`sweep`] avoids hosts that fail jobs, and [`mpi`] lets `mpirun` use a job's
+//! hosts.
 #![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks, threads and the environment")]
 
 mod bounded_log;
 pub mod caller;
+mod checksum;
 pub mod control;
 pub mod detached;
 pub mod execution;
@@ -17,8 +19,10 @@ pub mod frames;
 pub mod kerberos;
 mod log;
 pub mod lookup;
+pub mod mpi;
+mod named_files;
 mod paths;
-mod program_files;
+pub(crate) mod program_files;
 pub mod records;
 mod rendezvous;
 pub mod report;

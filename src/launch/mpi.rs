@@ -4,10 +4,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-use super::script_position;
+use ipnet::IpNet;
+
+use super::command_line::CommandLine;
 
 /// The default binding of Open MPI 4 and 5. Each version ignores the other's variable. MPICH binds nothing by default.
 const OPEN_MPI_4_BINDING_VAR: &str = "OMPI_MCA_hwloc_base_binding_policy";
@@ -55,7 +58,7 @@ impl MpiSettings {
             env::split_paths(&path_in("PATH")?).map(|directory| directory.join(name)).find(|path| path.is_file())
         };
         let words: Vec<String> = command.iter().map(|word| word.display().to_string()).collect();
-        let script = script_position::find(&words).map(|index| &command[index]);
+        let script = CommandLine::parse(command).and_then(|line| line.target_index()).map(|index| &command[index]);
         let program = script.and_then(|name| find_program(name));
 
         // The site's parameter files are in `PREFIX/etc` for an installation whose launcher is `PREFIX/bin/mpirun`. The
@@ -107,10 +110,37 @@ impl MpiSettings {
     }
 }
 
+/// Covers the addresses with as few subnets as possible, and then makes those as small as possible. All have one size, from
+/// /16 to /24. For example, 10.0.0.5 and 10.0.1.5 give 10.0.0.0/23. Open MPI does not need the real netmasks.
+///
+/// A subnet is larger than /24 only if it contains none of the `avoided` addresses.
+pub(crate) fn covering_subnets(addresses: &[IpAddr], avoided: &[IpAddr]) -> String {
+    let subnets = |length| -> BTreeSet<IpNet> {
+        addresses.iter().flat_map(|address| IpNet::new(*address, length)).map(|subnet| subnet.trunc()).collect()
+    };
+    let is_clear =
+        |subnet: &IpNet| subnet.prefix_len() == 24 || !avoided.iter().any(|address| subnet.contains(address));
+    let covers = (16..=24).rev().map(subnets).filter(|cover| cover.iter().all(is_clear));
+    let fewest = covers.min_by_key(BTreeSet::len).unwrap_or_default();
+    fewest.iter().map(IpNet::to_string).collect::<Vec<_>>().join(",")
+}
+
 /// Reads a small regular file. Pipes, devices and files in /proc, whose size is zero, are skipped, because reading them
 /// could block or take the job's input.
 fn read_without_comments(path: &Path) -> Option<String> {
     fs::metadata(path).ok().filter(|file| file.is_file() && (1..=FILE_BYTES_MAX).contains(&file.len()))?;
     let text = fs::read_to_string(path).ok()?;
     Some(text.split_inclusive('\n').filter(|line| !line.trim_start().starts_with('#')).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn subnets_leave_a_bridge_out() {
+        let hosts = [[192, 168, 1, 5], [192, 168, 100, 5]].map(IpAddr::from);
+        assert_eq!(covering_subnets(&hosts, &[[172, 17, 0, 1].into()]), "192.168.0.0/17");
+        assert_eq!(covering_subnets(&hosts, &[[192, 168, 122, 1].into()]), "192.168.1.0/24,192.168.100.0/24");
+    }
 }

@@ -340,7 +340,7 @@ pub struct JobList {
     pub jobs: Vec<JobSummary>,
     /// The hosts that did not answer.
     pub silent_hosts: Vec<HostName>,
-    /// The hosts that were not asked. This daemon asks all, but the format requires the field.
+    /// Always empty. The released format requires the field.
     pub older_hosts: Vec<HostName>,
     /// Whether a host hid the names of other users.
     pub hides_names: bool,

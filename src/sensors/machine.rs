@@ -32,8 +32,6 @@ pub struct LocalMachine {
     pub(super) sys: PathBuf,
     /// `/usr/share`
     pub(super) usr_share: PathBuf,
-    /// `/usr/sbin`
-    pub(super) usr_sbin: PathBuf,
     /// `/dev`
     pub(super) dev: PathBuf,
     /// `/usr/lib/wsl/lib`, where WSL 2 mounts the libraries of the Windows GPU driver.
@@ -45,7 +43,7 @@ pub struct LocalMachine {
 
 impl LocalMachine {
     /// The machine whose `/proc` is at `proc`. Any path other than `/proc` is a mock, which also holds the other
-    /// directories, as `etc`, `run`, `sysfs`, `share`, `sbin`, `dev` and `wsl`.
+    /// directories, as `etc`, `run`, `sysfs`, `share`, `dev` and `wsl`.
     #[must_use]
     pub fn new(proc: &Path, slice: SystemdSlice) -> Self {
         let uses_real_proc = proc == Path::new("/proc");
@@ -56,7 +54,6 @@ impl LocalMachine {
             run: dir("/run", "run"),
             sys: dir("/sys", "sysfs"),
             usr_share: dir("/usr/share", "share"),
-            usr_sbin: dir("/usr/sbin", "sbin"),
             dev: dir("/dev", "dev"),
             wsl_lib: dir("/usr/lib/wsl/lib", "wsl"),
             slice,

@@ -45,5 +45,5 @@ pub use metric::{Metric, MetricValue, ROOT_DIR_NAME};
 pub use probe::MetricProbe;
 pub use reading::{Readings, Symptoms, sample};
 pub use source::{OpenFileLimit, ReadContext};
-pub use sshd::{SshListeners, SshServer, SshdReading};
+pub use sshd::SshdReading;
 pub(crate) use volumes::Volume;

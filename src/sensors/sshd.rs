@@ -18,36 +18,13 @@ use crate::os::net::sock_diag::SockDiag;
 /// The files below `/etc` that can name other ports.
 const CONFIG_FILES: [&str; 3] = ["ssh/sshd_config", "systemd/system/ssh.socket", "systemd/system/sshd.socket"];
 
-/// The programs in `/usr/sbin` that accept ssh logins.
-const SERVER_PROGRAMS: [&str; 3] = ["sshd", "dropbear", "tinysshd"];
-
 /// Where sshd listened at one time.
 #[derive(Clone, Debug)]
 pub struct SshdReading {
     /// That time.
     pub read_at: Timestamp,
-    /// The listeners, or why they are unknown.
-    pub listeners: Result<SshListeners, String>,
-}
-
-/// What the listening sockets reveal about ssh servers.
-#[derive(Clone, Debug)]
-pub struct SshListeners {
-    /// The addresses of the listeners on ssh ports.
-    pub addresses: Vec<IpAddr>,
-    /// Whether a server may listen, there or on another port.
-    pub server: SshServer,
-}
-
-/// What is known about a host's ssh server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SshServer {
-    /// None is installed.
-    NotInstalled,
-    /// One is installed, but no listener can be its own.
-    NotListening,
-    /// One listens, or may do so on an unknown port.
-    MayListen,
+    /// The addresses of the listeners on ssh ports, or why they are unknown.
+    pub listeners: Result<Vec<IpAddr>, String>,
 }
 
 /// Keeps its socket and its last result between samples.
@@ -55,51 +32,33 @@ pub enum SshServer {
 pub(super) struct SshdReader {
     /// The socket and its permit to stay open.
     socket: Option<(SockDiag, Arc<()>)>,
-    /// All listeners, and what they reveal. The configuration is read again if the former change.
-    previous: Option<(Vec<SocketAddr>, SshListeners)>,
+    /// All listeners, and the addresses of those on ssh ports. The configuration is read again if the former change.
+    previous: (Vec<SocketAddr>, Vec<IpAddr>),
 }
 
 impl SshdReader {
     /// The listeners, or why they are unknown.
-    pub fn read(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) -> Result<SshListeners, String> {
+    pub fn read(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) -> Result<Vec<IpAddr>, String> {
         let socket = self.socket.take().map_or_else(SockDiag::open, |(socket, _)| Ok(socket));
         let socket = socket.map_err(|error| error.to_string())?;
         let listeners = socket.tcp_listeners().map_err(|error| error.to_string())?;
         self.socket = cx.open_file_limit.permit().map(|permit| (socket, permit));
 
-        if let Some((_, result)) = self.previous.as_ref().filter(|(previous, _)| *previous == listeners) {
-            return Ok(result.clone());
+        if listeners != self.previous.0 {
+            let ports = configured_ports(machine);
+            let on_ssh_ports = listeners.iter().filter(|listener| ports.contains(&listener.port()));
+            let addresses = on_ssh_ports.map(SocketAddr::ip).collect();
+            self.previous = (listeners, addresses);
         }
 
-        let ports = configured_ports(machine);
-        let on_ssh_ports = listeners.iter().filter(|listener| ports.contains(&listener.port()));
-        let addresses: Vec<IpAddr> = on_ssh_ports.map(SocketAddr::ip).collect();
+        let addresses = self.previous.1.clone();
         if addresses.is_empty() && is_sshd_running(machine) {
             // sshd runs, but on no known port, so assume that it listens everywhere. Its port may be on its command
             // line, or in a file that only root can read.
-            let addresses = vec![Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
-            return Ok(SshListeners { addresses, server: SshServer::MayListen });
+            return Ok(vec![Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()]);
         }
-
-        let server = if addresses.is_empty() { infer_server(machine, &listeners) } else { SshServer::MayListen };
-        let result = SshListeners { addresses, server };
-        self.previous = Some((listeners, result.clone()));
-        Ok(result)
+        Ok(addresses)
     }
-}
-
-/// Judges a host that has no listener on an ssh port. Any listener that other hosts can reach may belong to an installed
-/// server. Without `/usr/sbin`, as on NixOS, nothing is known about installed servers.
-fn infer_server(machine: &LocalMachine, listeners: &[SocketAddr]) -> SshServer {
-    if !machine.usr_sbin.is_dir() {
-        return SshServer::MayListen;
-    }
-    if !SERVER_PROGRAMS.iter().any(|name| machine.usr_sbin.join(name).exists()) {
-        return SshServer::NotInstalled;
-    }
-
-    let are_all_local = listeners.iter().all(|listener| listener.ip().to_canonical().is_loopback());
-    if are_all_local { SshServer::NotListening } else { SshServer::MayListen }
 }
 
 /// Port 22, and the ports in the readable configuration files and their drop-ins.

@@ -136,7 +136,21 @@ impl Sandbox {
         if !self.has_daemon_setting {
             command.env("PEERMON_CLIENT_PORT", UNUSED_PORT);
         }
+        if arguments.contains("mpigen") {
+            self.accept_unknown_host_keys(&mut command);
+        }
         command
+    }
+
+    /// Gives `command` an `ssh` that only prints a lenient configuration. `mpigen` would otherwise look its hosts up in the
+    /// known-hosts files of the account that runs the tests.
+    pub fn accept_unknown_host_keys(&self, command: &mut Command) {
+        let directory = self.home.path().join(".lenient-ssh");
+        if fs::create_dir(&directory).is_ok() {
+            write_executable(&directory.join("ssh"), "#!/bin/sh\necho stricthostkeychecking accept-new\n");
+        }
+        let search_path = env::var_os("PATH").unwrap_or_default();
+        command.env("PATH", env::join_paths([directory].into_iter().chain(env::split_paths(&search_path))).unwrap());
     }
 
     /// Builds a `peermon` command with these arguments.

@@ -26,7 +26,7 @@ pub enum Behavior {
     WithHistory(Arc<(HostTable, History, Timestamp)>),
     /// Serves this table and this job list.
     WithJobs(Arc<(HostTable, JobList)>),
-    /// Answers every request that only reads, and lists no jobs.
+    /// Answers every request that only reads.
     Complete(Arc<DaemonState>),
     /// Serves this status.
     Status(Box<DaemonStatus>),
@@ -50,17 +50,18 @@ pub struct DaemonState {
     /// The last rows of the hosts that are down, sorted by id.
     pub down_hosts: Vec<HostView>,
     pub checkup: Option<Checkup>,
+    pub jobs: JobList,
 }
 
 impl DaemonState {
     fn reply(&self, request: Request) -> Reply {
-        let Self { table, status, history, now, down_hosts, checkup } = self;
+        let Self { table, status, history, now, down_hosts, checkup, jobs } = self;
         match (request, checkup) {
             (Request::Hosts, _) => Reply::Hosts(table.clone()),
             (Request::DownHosts, _) => Reply::Hosts(HostTable { hosts: down_hosts.clone(), ..table.clone() }),
             (Request::Status, _) => Reply::Status(Box::new(status.clone())),
             (Request::Checkup, Some(checkup)) => Reply::Checkup(Box::new(checkup.clone())),
-            (Request::Jobs { .. }, _) => Reply::Jobs(Some(Box::default())),
+            (Request::Jobs { .. }, _) => Reply::Jobs(Some(Box::new(jobs.clone()))),
             (Request::History(query), _) => Reply::History(Box::new(history.query(*now, &query))),
             (Request::HistoryPeriod(name, period), _) => {
                 Reply::History(Box::new(history.query_period(*now, name.as_ref(), period)))

@@ -122,17 +122,12 @@ fn read_only_usr_bin_gets_no_links() {
 
 #[test]
 fn install_without_network_succeeds_with_warning() {
-    for (setup_command, warning) in [
-        ("ip link set lan0 down", "no address to advertise yet"),
-        ("ip address flush dev lan0", "no address to advertise yet"),
-        // Without any interface, the daemon serves local users only.
-        ("ip link del lan0", "no contact with any peer"),
-    ] {
+    for setup_command in ["ip link set lan0 down", "ip address flush dev lan0", "ip link del lan0"] {
         let Some(machine) = fresh_machine() else { return };
         machine.stdout_of(setup_command);
         let Outcome { stdout, stderr, code } = install(&machine, "");
         assert_eq!(code, Some(0), "{setup_command}: {stdout}{stderr}");
-        check_contains(&stderr, &[warning]);
+        check_contains(&stderr, &["it works alone, with no contact with any peer"]);
         check_contains(&stdout, &["\n    sudo ./install.sh --join ada:1288\n"]);
     }
 }

@@ -252,7 +252,7 @@ fn host_certificate_is_checked_against_real_name() {
             start_sshd $host -c $LAB_DIR/$host/key-cert.pub
         done"#,
     );
-    lab.stdout_of("peermon ssh-config install");
+    lab.stdout_of("peermon ssh-config install --no-sticky");
     assert!(lab.stdout_of("ssh lab 'echo $SERVER'").starts_with("node"));
     assert!(lab.stdout_of("smarterSSH -I -- 'echo $SERVER'").starts_with("node"));
     // A host that presents another host's certificate is refused.

@@ -120,7 +120,7 @@ fn init_script_hands_over_to_systemd() {
 }
 
 #[test]
-fn login_starts_daemon_only_where_one_has_run() {
+fn login_starts_daemon_only_where_installed() {
     let user_units = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/systemd/user");
     let container = Container { files: &[&user_units], ..Container::default() };
     let Some(output) = container.run(include_str!("systemd_units/login.sh")) else { return };

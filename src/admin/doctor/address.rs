@@ -47,11 +47,14 @@ pub(crate) fn check_address(input: &DoctorInput, config_files: &ConfigFiles) -> 
     if let Ok(running_daemon) = &input.running_daemon
         && let Some(reason) = &running_daemon.status.waits_for
     {
-        // The daemon has no address yet. That is harmless if the machine has no network and no seed names another host.
+        // The daemon has no address yet. That is harmless if it serves this host, and no seed names another one.
         let mut seeds = running_daemon.checkup.iter().flat_map(|checkup| &checkup.seeds);
-        if addresses::has_only_loopback() && seeds.all(|seed| seed.state == SeedState::Own) {
+        let is_on_loopback = running_daemon.table.own_host().is_some_and(|host| host.address.is_loopback());
+        // An interface that the settings name may be mistyped.
+        let names_interface = input.settings.as_ref().is_ok_and(|settings| settings.interface.is_some());
+        if is_on_loopback && !names_interface && seeds.all(|seed| seed.state == SeedState::Own) {
             return DoctorCheck::Address
-                .ok(format!("this machine has no network, so the daemon serves only this host; {LOOPBACK_ADVICE}"));
+                .ok(format!("{reason}, so the daemon serves only this host; {LOOPBACK_ADVICE}"));
         }
         return DoctorCheck::Address.fail(
             format!("no address is advertised yet: {reason}"),

@@ -24,7 +24,7 @@ use super::timeout::with_timeout;
 use crate::cli::render::doctor::{CheckVerdict, Finding};
 use crate::cli::render::units;
 use crate::config::paths::DaemonScope;
-use crate::facts::HostFacts;
+use crate::facts::{HostFacts, OTHER_SSH_SERVER_HINT};
 use crate::launch::ssh::effective::EffectiveConfig;
 use crate::model::{ConfiguredProperties, HostView, Label};
 use crate::os::net::listeners::{self, Listener};
@@ -474,7 +474,7 @@ pub(crate) fn check_sshd(input: &DoctorInput, config_files: &ConfigFiles) -> Fin
 fn evaluate_sshd(address: SocketAddr, listener: Option<Listener>, listening_process: Option<Process>) -> Finding {
     let Some(Listener { uid, pending_connections: queued, .. }) = listener else {
         let message = format!("sshd is not listening at {address}, so other hosts cannot send work here");
-        return DoctorCheck::Sshd.fail(message, suggest_sshd_fix());
+        return DoctorCheck::Sshd.fail(message, format!("{}; {}", suggest_sshd_fix(), OTHER_SSH_SERVER_HINT));
     };
 
     let user = processes::user_name(uid);

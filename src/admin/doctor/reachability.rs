@@ -16,6 +16,7 @@ use crate::cli::render::units;
 use crate::client::HostTable;
 use crate::cluster::session::RejectReason;
 use crate::config::paths::DaemonScope;
+use crate::config::values::Port;
 use crate::model::{Checkup, DaemonStatus, PeerFinding, Reachability, RejectCount, SeedFinding, SeedState};
 use crate::os::net::addresses;
 use crate::os::{services, shell};
@@ -180,6 +181,7 @@ pub(crate) fn check_seeds(input: &DoctorInput) -> Finding {
         is_private_network: checkup.private,
         is_deployed_network: input.deployment.is_some(),
         has_only_loopback: addresses::has_only_loopback(),
+        client_port: input.port_differs_from_settings().then(|| input.client_port()),
         sudo: input.sudo_prefix(),
         silent_seeds: classify_silent_seeds(checkup, &input.known_hosts(&running_daemon.table)),
     };
@@ -227,6 +229,8 @@ struct SeedFixContext<'a> {
     doctor_command: &'a str,
     /// This machine has no network.
     has_only_loopback: bool,
+    /// The daemon's client port, unless the settings name it.
+    client_port: Option<Port>,
     /// The prefix of a command that changes the seed list.
     sudo: &'a str,
     silent_seeds: SilentSeeds,
@@ -301,8 +305,13 @@ fn evaluate_seeds(
             && !context.is_deployed_network
         {
             let scope = if checkup.private { DaemonScope::User } else { DaemonScope::System };
-            let steps =
-                daemon_commands::share_key(scope, host_part_of_address(&first.machine), &first.machine, "this one");
+            let steps = daemon_commands::share_key(
+                scope,
+                context.client_port,
+                host_part_of_address(&first.machine),
+                &first.machine,
+                "this one",
+            );
             *fix += &suggest_removing_old_seeds(status, context);
             *fix += &format!("; if this host missed a key change, {steps}");
         }
@@ -328,7 +337,7 @@ fn evaluate_seeds(
     }
     if first.state == SeedState::Silent && status.keyed && !context.is_deployed_network {
         fix += &suggest_removing_old_seeds(status, context);
-        fix += &format!("; if its key differs, {}", suggest_sharing_key(first, checkup, status));
+        fix += &format!("; if its key differs, {}", suggest_sharing_key(first, checkup, status, context));
     }
     if responding_count > 0 { DoctorCheck::Seeds.warn(message, fix) } else { DoctorCheck::Seeds.fail(message, fix) }
 }
@@ -376,15 +385,26 @@ fn suggest_removing_old_seeds(status: &DaemonStatus, context: &SeedFixContext<'_
     format!("; if this host has changed networks, remove the old hosts from {file} and {}", context.restart_command)
 }
 
-/// The commands that give this host and `seed` the same key. If this host has peers, it keeps its key and the seed
-/// takes it. Otherwise this host takes the seed's key.
-fn suggest_sharing_key(seed: &SeedFinding, checkup: &Checkup, status: &DaemonStatus) -> String {
+/// The commands that give this host and `seed` the same key. A host without peers takes the seed's key. One with peers
+/// cannot tell which key is current, because they may all have missed a change.
+fn suggest_sharing_key(
+    seed: &SeedFinding,
+    checkup: &Checkup,
+    status: &DaemonStatus,
+    context: &SeedFixContext<'_>,
+) -> String {
     let scope = if checkup.private { DaemonScope::User } else { DaemonScope::System };
     if checkup.peers.is_empty() {
-        return daemon_commands::share_key(scope, "that host", &seed.machine, "this one");
+        return daemon_commands::share_key(scope, context.client_port, "that host", &seed.machine, "this one");
     }
-    let address = SocketAddr::new(status.address, status.port).to_string();
-    daemon_commands::share_key(scope, "this host", &address, "that one")
+    let address = format!("HOST:{}", status.port);
+    daemon_commands::share_key(
+        scope,
+        context.client_port,
+        "a HOST that has the current key",
+        &address,
+        "each one that lacks it",
+    )
 }
 
 fn describe_seed_problem(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
@@ -498,6 +518,7 @@ mod tests {
             is_deployed_network: false,
             doctor_command: "peermon doctor",
             has_only_loopback: false,
+            client_port: None,
             sudo: "",
             silent_seeds: SilentSeeds::Running,
         }

@@ -11,11 +11,9 @@ use crate::client::{Client, DaemonLocation, DaemonSelector, HostTable, Port};
 use crate::config::Environment;
 use crate::config::paths::{SYSTEM_RUNTIME_DIR, socket_path};
 use crate::config::values::Count;
-use crate::model::HostView;
+use crate::model::{HostView, SeedState};
 use crate::os::shell;
 use crate::scheduler::placement::{ExclusionReason, Ranking, SelectionCriteria};
-
-const EXPLAIN_HINT: &str = "add --explain to see why each host is excluded";
 
 /// The numbers of hosts found and requested.
 #[derive(Clone, Copy, Debug)]
@@ -65,13 +63,33 @@ impl HostQuery {
         Err(self.too_few_hosts_error(message, table))
     }
 
-    /// Like [`no_eligible_host_error`], but does not suggest `--explain` if it was given.
-    fn too_few_hosts_error(&self, message: String, table: &HostTable) -> Failure {
-        let mut failure = no_eligible_host_error(message, table);
-        if self.flags.explain && failure.hint == EXPLAIN_HINT {
-            failure.hint.clear();
-        }
-        failure
+    /// The error for too few eligible hosts, with a hint that suits the daemon's state.
+    pub fn too_few_hosts_error(&self, message: impl fmt::Display, table: &HostTable) -> Failure {
+        // A table normally contains at least this host, which is missing while it has no address.
+        let hint = if table.hosts.is_empty() && table.isolated {
+            "this host has no address to advertise yet; run 'peermon status' for details".to_owned()
+        } else if is_lone_collector(table) && self.expects_peers(table) {
+            "no other host answers; if any is running, 'peermon doctor' shows why".to_owned()
+        } else if is_lone_collector(table) {
+            lone_collector_hint(table)
+        } else if is_daemon_starting(table) {
+            format!(
+                "the daemon started {} s ago and has not found any peers yet; try again in a moment",
+                table.up_seconds
+            )
+        } else if self.flags.explain {
+            String::new()
+        } else {
+            "add --explain to see why each host is excluded".to_owned()
+        };
+        Failure::new(Exit::NoEligibleHost, message, hint)
+    }
+
+    /// Whether another host is in the daemon's history or among its seeds.
+    fn expects_peers(&self, table: &HostTable) -> bool {
+        let checkup = self.settings.request(&self.daemon, Client::checkup);
+        self.known_hosts(table).hosts.len() > 1
+            || checkup.is_ok_and(|answer| answer.reply.seeds.iter().any(|seed| seed.state != SeedState::Own))
     }
 
     /// The error to report if too few hosts were found.
@@ -108,7 +126,7 @@ impl HostQuery {
         // An empty result is an error even if the minimum is 0.
         if listed_host_count == 0 {
             let message = if table.hosts.is_empty() { "no host is known" } else { "no host matches" };
-            return Some(no_eligible_host_error(message, table));
+            return Some(self.too_few_hosts_error(message, table));
         }
         None
     }
@@ -123,26 +141,9 @@ impl HostQuery {
     }
 }
 
-/// The error for too few eligible hosts, with a hint that suits the daemon's state.
-pub(crate) fn no_eligible_host_error(message: impl fmt::Display, table: &HostTable) -> Failure {
-    // A table normally contains at least this host, which is missing while it has no address.
-    let hint = if table.hosts.is_empty() && table.isolated {
-        "this host has no address to advertise yet; run 'peermon status' for details".to_owned()
-    } else if is_lone_collector(table) {
-        lone_collector_hint(table)
-    } else if is_daemon_starting(table) {
-        format!("the daemon started {} s ago and has not found any peers yet; try again in a moment", table.up_seconds)
-    } else {
-        EXPLAIN_HINT.to_owned()
-    };
-    Failure::new(Exit::NoEligibleHost, message, hint)
-}
-
-/// The hint if the only known host is this one, and it is a collector, which accepts no work.
+/// The hint for a collector, which accepts no work, that has never been connected to a lab.
 fn lone_collector_hint(table: &HostTable) -> String {
-    let peer_advice = if table.isolated && !is_loopback_only_host(table) {
-        "run 'peermon doctor' to see why no peer answers".to_owned()
-    } else if is_from_system_daemon(table) {
+    let peer_advice = if is_from_system_daemon(table) {
         let invite = shell::peermon_as_root("invite");
         format!("run '{invite}' on a host of your lab and '{}' here", shell::peermon_as_root("join HOST"))
     } else {

@@ -15,6 +15,7 @@ use crate::commands::keygen;
 use crate::commands::setup::create_private_network_files;
 use crate::config::DaemonSettings;
 use crate::config::paths::DaemonScope;
+use crate::config::values::Port;
 use crate::daemon::{self, ConfigFileError};
 use crate::os::fs::{atomic_file, text_file};
 use crate::os::process::privileges;
@@ -38,7 +39,8 @@ pub(in crate::commands) fn create(settings: &DaemonSettings, console: &Console) 
     }
 
     let address = format!("HOST:{}", settings.port);
-    let steps = daemon_commands::share_key(settings.scope, "one HOST", &address, "each other one");
+    let client_port = (settings.client_port != Port::CLIENT).then_some(settings.client_port);
+    let steps = daemon_commands::share_key(settings.scope, client_port, "one HOST", &address, "each other one");
     let exception = if settings.scope == DaemonScope::User { "unless they share this home, " } else { "" };
     console.info(format_args!(
         "created the cluster key {}; hosts meet only if they have the same key\n    {exception}{steps}\n    \

@@ -26,8 +26,8 @@ const EXAMPLES: &[(&str, &str)] = &[
     ),
     ("peermon dns-update --zone cs.example.edu --dry-run --explain", "Preview the update and explain the ranking"),
     (
-        "* * * * * out=$(/usr/local/bin/peermon dns-update --zone cs.example.edu --n 5 2>&1) || echo \"$out\"",
-        "Run every minute from a crontab, and mail only failures; peermon-dns.timer runs every 15 seconds",
+        "* * * * * /usr/local/bin/peermon dns-update --zone cs.example.edu --n 5 --cron",
+        "Run every minute from a crontab; peermon-dns.timer runs every 15 seconds",
     ),
 ];
 
@@ -71,7 +71,7 @@ pub struct DnsUpdateArgs {
     #[arg(long, value_name = "FILE", num_args = 0..=1, require_equals = true, conflicts_with = "key_file")]
     #[arg(default_missing_value = BIND_SESSION_KEY_PATH)]
     pub local_key: Option<PathBuf>,
-    /// Publish only this address family [default: both if most hosts have IPv6, otherwise 4]
+    /// Publish only this address family [default: 4 if hosts have fewer IPv6 than IPv4 addresses, otherwise both]
     #[arg(hide_short_help = true)]
     #[arg(long, ignore_case = true)]
     pub family: Option<FamilyArg>,
@@ -91,6 +91,9 @@ pub struct DnsUpdateArgs {
     /// Query the server and print the update as an nsupdate script; without a server, print the records
     #[arg(long)]
     pub dry_run: bool,
+    /// Log to syslog, and print only a new failure, or a lasting one once a day
+    #[arg(long)]
+    pub cron: bool,
     /// Host selection.
     #[command(flatten)]
     pub choose: ChooseArgs,

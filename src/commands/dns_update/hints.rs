@@ -14,14 +14,6 @@ const BIND_RECORDS_PER_TYPE_MAX: usize = 100;
 pub(super) const OTHER_NETWORKS_HINT: &str =
     "to publish hosts in other networks, list all of the lab's subnets with --only-network";
 
-/// Extends a hint to start the daemon by hand. A plain `-c` lasts for one run, so without it a name server would be published.
-pub(super) fn add_collector_advice(mut failure: Failure) -> Failure {
-    if failure.exit == Exit::NoDaemon && failure.hint.ends_with("--detach") {
-        failure.hint += " -c; omit -c only if this host should get logins and jobs";
-    }
-    failure
-}
-
 /// Like [`dns_failure`], for the query that precedes an update. Servers refuse queries for zones that they do not serve.
 pub(super) fn lookup_failure(error: &DnsError, owner: &OwnerName) -> Failure {
     let failure = dns_failure(error);

@@ -5,6 +5,7 @@
 //! since.
 
 pub mod args;
+mod cron;
 mod hints;
 mod key;
 mod networks;
@@ -24,7 +25,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::host_table::is_lone_collector;
 use crate::cli::render::{UNTRUSTED_LINE_CHARS_MAX, excerpt};
-use crate::cli::settings::LoadedSettings;
+use crate::cli::settings::{DaemonRole, LoadedSettings};
 use crate::client::HostTable;
 use crate::config::paths::RuntimeDirs;
 use crate::config::seeds::HostAddress;
@@ -68,19 +69,34 @@ struct DnsUpdateOptions {
     timeout: Duration,
 }
 
+/// How a run succeeded.
+enum Outcome {
+    Done,
+    /// Another run holds the name's lock.
+    Skipped,
+}
+
 /// Updates the name, or previews the update.
 pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
+    if args.cron {
+        return cron::run(&args, console);
+    }
+    update_or_preview(&args, console).map(|_| Exit::Success)
+}
+
+fn update_or_preview(args: &DnsUpdateArgs, console: &Console) -> Result<Outcome, Failure> {
     let mut query = HostQuery::from_args(&args.choose, &args.client, console)?;
+    query.settings.suggested_role = DaemonRole::Collector;
     if !matches!(query.policy(), Policy::Balanced { .. }) {
         // Only `balanced` weighs a fast clock against users. Under `cpu`, the name would always point at the fastest
         // hosts.
         query.ignore_clocks();
     }
     query.min = query.min.or(query.settings.files.dns.min);
-    let options = DnsUpdateOptions::from_args(&args, &query.settings)?;
+    let options = DnsUpdateOptions::from_args(args, &query.settings)?;
 
     let run = if args.dry_run { preview::run } else { update };
-    run(&args, options, &query, console).map_err(hints::add_collector_advice)
+    run(args, options, &query, console)
 }
 
 fn update(
@@ -88,7 +104,7 @@ fn update(
     mut options: DnsUpdateOptions,
     query: &HostQuery,
     console: &Console,
-) -> Result<Exit, Failure> {
+) -> Result<Outcome, Failure> {
     if demo::is_demo(&query.daemon) {
         let message = "the demo's simulated hosts cannot be published";
         return Err(Failure::new(Exit::NoEligibleHost, message, DRY_RUN_HINT));
@@ -99,7 +115,7 @@ fn update(
         Ok(Some(lock)) => Some(lock),
         Ok(None) => {
             console.info(format_args!("another run is updating {}; nothing to do", options.owner));
-            return Ok(Exit::Success);
+            return Ok(Outcome::Skipped);
         }
         Err(error) => {
             console.warn(format_args!("continuing without a lock: {error}"));
@@ -129,7 +145,7 @@ fn update(
     {
         views::check_lab_sees(&undo, &table, &mut dns_client)?;
     }
-    Ok(Exit::Success)
+    Ok(Outcome::Done)
 }
 
 /// Ranks the hosts that can be published, and fails if the table is unreliable. It also limits `options` to the
@@ -142,7 +158,7 @@ fn rank_publishable_hosts<'a>(
 ) -> Result<Ranking<'a>, Failure> {
     let mut ranking = query.rank(table);
     if options.host_selection.networks.is_empty() {
-        networks::limit_to_lab(&mut options.host_selection, &mut ranking, query, console)?;
+        networks::limit_to_lab(&mut options.host_selection, &mut ranking, query, table, console)?;
     }
     options.host_selection.exclude_unpublishable_hosts(&mut ranking);
     if !options.has_explicit_family {

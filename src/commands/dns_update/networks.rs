@@ -5,7 +5,7 @@ use crate::cli::console::Console;
 use crate::cli::exit::Failure;
 use crate::cli::host_query::HostQuery;
 use crate::cli::settings::LoadedSettings;
-use crate::client::Client;
+use crate::client::{Client, HostTable};
 use crate::config::paths::{DaemonPaths, DaemonScope};
 use crate::config::{AllowedFileTypes, valid_ips};
 use crate::model::{HostView, NetworkList, is_advertisable};
@@ -15,12 +15,13 @@ use crate::scheduler::placement::{ExclusionReason, Ranking};
 
 /// Limits `selection` to the known networks, and excludes the hosts that this rules out.
 ///
-/// In a network with a key, gossip has verified each host's advertised address, so that may be in any network. In an
-/// open network, a host that advertises an address elsewhere may be a stranger, and none of its addresses is published.
+/// A host that advertises an address elsewhere is excluded with all its addresses, because the others may belong to a
+/// bridge. A cluster key admits some such hosts, since gossip has then verified their advertised addresses.
 pub(super) fn limit_to_lab(
     selection: &mut DnsSelection,
     ranking: &mut Ranking<'_>,
     query: &HostQuery,
+    table: &HostTable,
     console: &Console,
 ) -> Result<(), Failure> {
     let unrestricted = selection.clone();
@@ -29,10 +30,9 @@ pub(super) fn limit_to_lab(
     if ranking.eligible.iter().any(|ranked| is_outside(ranked.host, &selection.networks)) {
         let status = query.settings.request(&query.daemon, Client::status)?.reply;
         if status.keyed {
-            selection.allow_advertised_addresses(ranking);
-        } else {
-            ranking.exclude(&ExclusionReason::OtherNetwork, |host| is_outside(host, &selection.networks));
+            selection.allow_advertised_addresses(ranking, &query.known_hosts(table).hosts);
         }
+        ranking.exclude(&ExclusionReason::OtherNetwork, |host| is_outside(host, &selection.networks));
     }
 
     ranking.exclude(&ExclusionReason::OtherNetwork, |host| {

@@ -1,8 +1,7 @@
-//! A lab whose workers have all shut down or been drained has nothing to publish. That is no failure, or cron would mail
-//! it every minute of the night.
+//! A lab whose workers have all shut down or been drained has nothing to publish. That is no failure.
 
+use super::Outcome;
 use crate::cli::console::Console;
-use crate::cli::exit::Exit;
 use crate::cli::host_query::HostQuery;
 use crate::cli::host_table::is_lone_collector;
 use crate::client::{Client, HostTable};
@@ -40,9 +39,9 @@ fn hundredths_since_stop(host: &HostView) -> Option<u64> {
 }
 
 /// Succeeds without a change, and says so only on a terminal.
-pub(super) fn keep_records(owner: &OwnerName, console: &Console) -> Exit {
+pub(super) fn keep_records(owner: &OwnerName, console: &Console) -> Outcome {
     if console.is_stderr_terminal() {
         console.info(format_args!("all workers have shut down or are drained, so {owner} was not changed"));
     }
-    Exit::Success
+    Outcome::Done
 }

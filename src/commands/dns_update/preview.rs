@@ -8,9 +8,9 @@ use std::net::IpAddr;
 
 use super::args::DnsUpdateArgs;
 use super::hints::{OTHER_NETWORKS_HINT, dns_failure, lookup_failure};
-use super::{DnsUpdateOptions, key, night, reserved_names};
+use super::{DnsUpdateOptions, Outcome, key, night, reserved_names};
 use crate::cli::console::Console;
-use crate::cli::exit::{Exit, Failure};
+use crate::cli::exit::Failure;
 use crate::cli::host_query::HostQuery;
 use crate::client::HostTable;
 use crate::dns::{AddressChange, DnsError, nsupdate_script};
@@ -24,7 +24,7 @@ pub(super) fn run(
     mut options: DnsUpdateOptions,
     query: &HostQuery,
     console: &Console,
-) -> Result<Exit, Failure> {
+) -> Result<Outcome, Failure> {
     let key = key::load_tsig_key(args, &query.settings)?;
     let table = query.fetch_and_print_warnings(console)?.table;
     if is_loopback_network(&table) {
@@ -67,7 +67,7 @@ pub(super) fn run(
         if console.is_stderr_terminal() {
             console.info(format_args!("{} is up to date; permission to update it was not tested", options.owner));
         }
-        return Ok(Exit::Success);
+        return Ok(Outcome::Done);
     }
 
     reserved_names::check(&options.owner, &current.addresses, &table, &mut dns_client, console)?;
@@ -82,7 +82,7 @@ pub(super) fn run(
     let old_addresses = if is_wildcard { BTreeSet::new() } else { current.addresses };
     let change = AddressChange { owner: options.owner, old_addresses, new_addresses, ttl: options.ttl };
     console.print(&nsupdate_script(&change, dns_client.server()))?;
-    Ok(Exit::Success)
+    Ok(Outcome::Done)
 }
 
 /// Whether the zone seems to have no name server, so that the preview continues without one.
@@ -140,7 +140,7 @@ fn run_on_loopback(
     query: &HostQuery,
     table: &HostTable,
     console: &Console,
-) -> Result<Exit, Failure> {
+) -> Result<Outcome, Failure> {
     let selection = &options.host_selection;
     let mut ranking = query.rank(table);
     ranking.exclude(&ExclusionReason::NoPublishableAddress, |host| {
@@ -167,7 +167,7 @@ fn print_records(
     records: &[(&HostView, IpAddr)],
     ranking: &Ranking<'_>,
     console: &Console,
-) -> Result<Exit, Failure> {
+) -> Result<Outcome, Failure> {
     for host in ranking.eligible.iter().map(|ranked| ranked.host) {
         if records.iter().any(|(chosen, _)| chosen.id == host.id) {
             continue;
@@ -183,7 +183,7 @@ fn print_records(
         let record_type = if address.is_ipv4() { "A" } else { "AAAA" };
         console.print(&format!("{}. {} IN {record_type} {address} ; {}\n", options.owner, options.ttl, host.name))?;
     }
-    Ok(Exit::Success)
+    Ok(Outcome::Done)
 }
 
 /// Names each host that cannot be published, with its address and the reason.

@@ -76,6 +76,25 @@ pub enum HoldStep {
         #[command(flatten)]
         client: ClientArgs,
     },
+    /// Print which of these detached jobs are not running any more
+    Ended {
+        /// The ids of the jobs
+        ids: Vec<String>,
+        /// The daemon to ask.
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// Run a command on one of an MPI job's hosts, in place of ssh
+    MpiAgent {
+        /// The link by which MPI has called this program
+        link: PathBuf,
+        /// The host's address or name
+        host: String,
+        /// The words of a shell command
+        words: Vec<OsString>,
+    },
+    /// Run the commands of an MPI job that arrive on standard input
+    MpiHelper,
     /// Execute a command in a new session on the terminal of standard input
     Terminal {
         /// The program

@@ -21,7 +21,8 @@ use crate::jobs::control;
 use crate::jobs::detached::runner;
 use crate::jobs::execution::{detach, holder, standby, supervisor, takeover, terminal};
 use crate::jobs::kerberos::renewer;
-use crate::jobs::lookup::{deferred_cancel, retry_survey};
+use crate::jobs::lookup::{deferred_cancel, limit_survey, retry_survey};
+use crate::jobs::mpi::{agent, helper};
 use crate::jobs::records::JobStore;
 use crate::launch::local::login;
 use args::{HoldArgs, HoldStep};
@@ -56,6 +57,11 @@ fn dispatch(args: &HoldArgs, console: &Console) -> Result<Exit, Box<dyn Error>> 
         HoldStep::Survey { ids, client } => {
             retry_survey::run(ids, client, console).map_err(|failure| failure.message)?
         }
+        HoldStep::Ended { ids, client } => {
+            limit_survey::run(ids, client, console).map_err(|failure| failure.message)?
+        }
+        HoldStep::MpiAgent { link, host, words } => agent::run(link, host, words)?,
+        HoldStep::MpiHelper => helper::run(console)?,
         HoldStep::Terminal { program, arguments } => {
             let error = terminal::exec_in_new_session(program, arguments, |warning| console.warn(warning));
             let program = program.display();

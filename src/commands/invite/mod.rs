@@ -43,7 +43,9 @@ pub fn run(args: &InviteArgs, console: &Console) -> Result<Exit, Failure> {
     warnings.iter().for_each(|warning| console.warn(warning));
 
     let seeds = seed_addresses(&table);
-    let Some(local_address) = seeds.first().copied() else {
+    // A daemon that waits for a network may list itself on loopback.
+    let is_advertised = |address: &SocketAddr| status.waits_for.is_none() || !address.ip().is_loopback();
+    let Some(local_address) = seeds.first().copied().filter(is_advertised) else {
         let hint = "run peermon doctor to find the cause";
         return Err(Failure::new(Exit::Failed, "this host has no address to advertise yet", hint));
     };

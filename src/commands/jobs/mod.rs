@@ -53,6 +53,8 @@ struct Listing {
     jobs: Vec<Job>,
     /// The reruns among the selected jobs, including those that a filter hides.
     rerun_ids: BTreeSet<JobId>,
+    /// Found before a filter applies, because what all failed jobs share may be why they failed.
+    command_differences: BTreeMap<JobId, String>,
     /// Whether the jobs are shown in full, instead of as a table. They are if every job was given by its id.
     shows_details: bool,
     /// The memory of running jobs, if they are shown in full.
@@ -65,13 +67,17 @@ impl Listing {
         let mut selection = select_jobs(session, args)?;
         let reruns = selection.snapshot.stored.iter().filter(|job| job.record.rerun_of().is_some());
         let rerun_ids = reruns.map(|job| job.record.id).collect();
+        let records = selection.snapshot.stored.iter().map(|job| &job.record);
+        let command_differences =
+            jobs::command_differences(records.map(|record| (record.id, &*record.name, shell::join(&record.command))));
+
         let mut jobs = selection.survey(session, &args.filter);
         if args.jobs.is_empty() && args.filter.is_empty() {
             remove_expired_lost_jobs(&session.store, &mut jobs);
         }
 
         let shows_details = !args.jobs.is_empty() && selection.ids.iter().all(|id| selection.explicit_ids.contains(id));
-        Ok(Self { selection, jobs, rerun_ids, shows_details, memories: BTreeMap::new() })
+        Ok(Self { selection, jobs, rerun_ids, command_differences, shows_details, memories: BTreeMap::new() })
     }
 
     fn apply_filters(&mut self, session: &JobSession, args: &JobsArgs) -> Result<(), Failure> {
@@ -127,7 +133,10 @@ impl Listing {
         let details: Vec<Option<DetachedJobDetails>> = self
             .jobs
             .iter()
-            .map(|job| record_details(store, job, self.has_been_rerun(store, job.summary.id)))
+            .map(|job| {
+                let difference = self.command_differences.get(&job.summary.id).cloned();
+                record_details(store, job, self.has_been_rerun(store, job.summary.id), difference)
+            })
             .collect();
         let available_memory_mib =
             snapshot.table.as_ref().and_then(|table| QueueState::most_available_memory_mib(&table.hosts));
@@ -152,9 +161,9 @@ impl Listing {
         session.console.print(&format_rows(session, snapshot, &rows, args, self.shows_details))
     }
 
-    /// Records that the user has seen the results. A list in a pipe does not count, because it may go to `watch` or cron.
+    /// Records that the user has seen the results. Output in a pipe does not count, because it may go to a script.
     fn mark_shown(&self, session: &JobSession, args: &JobsArgs) {
-        if self.shows_details || session.console.is_terminal() && !args.json {
+        if session.console.is_terminal() && !args.json {
             for stored in self.jobs.iter().filter(|job| job.end().is_some()).filter_map(|job| job.stored.as_ref()) {
                 session.store.mark_shown(&stored.record);
             }
@@ -167,7 +176,14 @@ impl Listing {
             session.console.info(empty_list_message(args));
         }
 
-        let notices = jobs::notices(&snapshot.list, snapshot.common_domain());
+        // With `--json`, do not warn of a dead host for days, because cron would mail the warning on every run.
+        let notices = match &snapshot.table {
+            Some(table) if args.all && !args.json => {
+                let table = down_hosts::with_expired_hosts(&session.settings, &session.daemon, table.clone());
+                down_hosts::job_notices(&snapshot.list, &table)
+            }
+            _ => jobs::notices(&snapshot.list, snapshot.common_domain()),
+        };
         for notice in notices.into_iter().chain(AvoidedHosts::of_store(&session.store).warnings()) {
             session.console.warn(notice);
         }
@@ -259,7 +275,12 @@ fn remove_expired_lost_jobs(store: &JobStore, jobs: &mut Vec<Job>) {
     jobs.retain(|job| !removed_ids.contains(&job.summary.id));
 }
 
-fn record_details(store: &JobStore, job: &Job, has_been_rerun: bool) -> Option<DetachedJobDetails> {
+fn record_details(
+    store: &JobStore,
+    job: &Job,
+    has_been_rerun: bool,
+    difference: Option<String>,
+) -> Option<DetachedJobDetails> {
     let record = &job.stored.as_ref()?.record;
     let end = job.end();
     let started_at = job.start().map(|start| start.at);
@@ -276,6 +297,7 @@ fn record_details(store: &JobStore, job: &Job, has_been_rerun: bool) -> Option<D
         exit_code: end.and_then(|end| end.exit_code),
         command: record.command.clone(),
         command_text: shell::join(&record.command),
+        difference,
         directory: record.submission.as_ref().map(|details| details.directory.clone()),
         options_text: record.submission.as_ref().map(|details| shell::join(&details.options)),
         log: record.log.to_string_lossy().into_owned(),

@@ -22,7 +22,7 @@ use crate::admin::deploy::invitation::client::{fetch_join_ticket, resolve};
 use crate::cli::console::Console;
 use crate::cli::daemon_commands;
 use crate::cli::exit::{Exit, Failure};
-use crate::client::{Client, DaemonLocation, DaemonSelector};
+use crate::client::{Client, DaemonLocation, DaemonSelector, local_daemons};
 use crate::cluster::session::Keyring;
 use crate::cluster::session::pairing::JoinCode;
 use crate::config::paths::{DaemonScope, RuntimeDirs, socket_path};
@@ -88,7 +88,7 @@ pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
     let replace_key = args.replace || daemon_config.has_no_seeds_or_peers() || daemon_config.has_unused_generated_key();
     let needs_restart = daemon_config.join(&args.host, replace_key, console)?;
 
-    match daemon_config.connect_daemon() {
+    match daemon_config.connect_daemon().or_else(|| daemon_config.connect_key_reader()) {
         Some((_, pid)) if needs_restart => {
             let message = format!("the network name changed; restart the daemon (process {pid}) to finish joining");
             console.info(message);
@@ -272,8 +272,7 @@ impl LocalDaemonConfig {
         Ok(has_network_changed)
     }
 
-    /// Connects to the daemon that uses this configuration. If the kernel hides peers, the process id is only the
-    /// daemon's own claim, and must not be signalled.
+    /// Connects to the daemon that uses this configuration.
     fn connect_daemon(&self) -> Option<(Client, Pid)> {
         let RuntimeDirs { session_daemon_dir: session, detached_daemon_dirs: detached, system } =
             RuntimeDirs::for_user(&self.environment, privileges::current_uid());
@@ -284,13 +283,17 @@ impl LocalDaemonConfig {
 
         dirs.iter().find_map(|dir| {
             let socket = DaemonLocation::Socket(socket_path(dir, self.settings.client_port));
-            let mut client = Client::connect(&DaemonSelector::At(socket), &self.environment).ok()?;
-            let pid =
-                if kernel_hides_peers() { client.status().ok()?.pid.try_into().ok()? } else { client.daemon_pid()? };
-            if !client.is_trusted() {
+            with_process_id(Client::connect(&DaemonSelector::At(socket), &self.environment).ok()?)
+        })
+    }
+
+    /// Connects to a daemon that reads this key file, but was started with another client port.
+    fn connect_key_reader(&self) -> Option<(Client, Pid)> {
+        local_daemons::connect_all(None, &self.environment).find_map(|mut client| {
+            if *client.checkup().ok()?.key.path != *self.key_path().as_os_str().as_encoded_bytes() {
                 return None;
             }
-            Some((client, Pid::from_raw(pid)))
+            with_process_id(client)
         })
     }
 
@@ -335,6 +338,13 @@ impl LocalDaemonConfig {
             "no peer has responded yet; check that firewalls allow UDP ports {ports}, or run peermon doctor"
         ));
     }
+}
+
+/// Adds the process id of a trusted daemon. If the kernel hides peers, it is only the daemon's own claim, and must not
+/// be signalled.
+fn with_process_id(mut client: Client) -> Option<(Client, Pid)> {
+    let pid = if kernel_hides_peers() { client.status().ok()?.pid.try_into().ok()? } else { client.daemon_pid()? };
+    client.is_trusted().then_some((client, Pid::from_raw(pid)))
 }
 
 /// The lines for the seed list. `inviter` resolved to `addresses`, and answered at `peer_address`.

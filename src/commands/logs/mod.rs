@@ -6,7 +6,7 @@ mod output;
 mod progress_bars;
 mod repeats;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::Metadata;
 use std::{io, thread};
 
@@ -50,6 +50,8 @@ pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
         Some(selection) => selection,
         None => select(&session, &args.jobs, &args.filter, Scope::LatestBatch)?.require_all()?,
     };
+    // Compare the commands before the filter applies, because what all failed jobs share may be why they failed.
+    let differences = if console.is_terminal() { command_differences(&selection.snapshot) } else { BTreeMap::new() };
     let Selection { snapshot, ids, is_incomplete, .. } = selection.narrow(&session, &args.filter);
     // Resume any cancellations that have not reached their hosts.
     deferred_cancel::resume(&session, &snapshot);
@@ -61,7 +63,6 @@ pub fn run(args: &LogsArgs, console: &Console) -> Result<Exit, Failure> {
     let has_waiting_job = snapshot.stored.iter().any(|job| job.progress == JobProgress::Waiting);
     let surveyed_jobs = if has_waiting_job { survey(&session, &snapshot, false) } else { Vec::new() };
 
-    let differences = if console.is_terminal() { command_differences(&snapshot, &ids) } else { BTreeMap::new() };
     // The selection is incomplete if a job that the user may mean has an unusable record.
     let mut exit = if is_incomplete { Exit::Failed } else { Exit::Success };
     for (index, &id) in ids.iter().enumerate() {
@@ -94,9 +95,8 @@ fn title(record: &JobRecord) -> String {
 }
 
 /// The words that tell each job's command from those of the others with the same title, such as `--lr 0.1`.
-fn command_differences(snapshot: &JobSnapshot, ids: &[JobId]) -> BTreeMap<JobId, String> {
-    let ids: BTreeSet<_> = ids.iter().collect();
-    let records = snapshot.stored.iter().map(|job| &job.record).filter(|record| ids.contains(&record.id));
+fn command_differences(snapshot: &JobSnapshot) -> BTreeMap<JobId, String> {
+    let records = snapshot.stored.iter().map(|job| &job.record);
     sweeps::differences(records.map(|record| (record.id, title(record), shell::join(&record.command))))
 }
 

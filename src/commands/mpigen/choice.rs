@@ -1,16 +1,22 @@
 //! Chooses the hosts of a host file, and warns if the job does not fit on them. A *slot* is one process of the job.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use super::list_names;
+use super::{list_names, names};
 use crate::cli::console::Console;
+use crate::cli::demo;
 use crate::cli::host_query::HostQuery;
 use crate::cli::render::hostfile::HostfileFormat;
+use crate::cli::render::names::HostNamingMode;
 use crate::client::HostTable;
-use crate::facts::{TMP_DIR_NAME, free_bytes_in_dir, lacks_sshd};
-use crate::launch::ssh::candidates::exclude_untrusted_host_names;
+use crate::facts::{OTHER_SSH_SERVER_HINT, TMP_DIR_NAME, free_bytes_in_dir, lacks_sshd};
+use crate::launch::ssh::candidates::{exclude_untrusted_host_names, is_name_allowed};
+use crate::launch::ssh::command::LoginSettings;
+use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::refusals;
 use crate::model::{HostView, NodeId};
+use crate::os::net::addresses::is_local;
 use crate::scheduler::placement::{
     ExclusionReason, HostSlots, RankedHost, Ranking, SlotAssignment, SlotRequest, SlotsPerHost, assign_equal_slots,
     assign_slots, busy_cpus, fit_slots,
@@ -19,19 +25,22 @@ use crate::scheduler::placement::{
 /// Below this free space, `/tmp` counts as full. A full ext4 file system still reports a little.
 const TMP_FREE_BYTES_MIN: u64 = 10 << 20;
 
-/// The reasons for which a launcher cannot use a host that is otherwise eligible.
-const OBSTACLES: [ExclusionReason; 3] =
-    [ExclusionReason::SshdDown, ExclusionReason::TmpFull, ExclusionReason::LoginFailed];
+/// The faults that a host reports itself, and that keep a launcher from using it.
+pub(super) const HOST_FAULTS: [ExclusionReason; 2] = [ExclusionReason::SshdDown, ExclusionReason::TmpFull];
 
-const RECHECK_ADVICE: &str = "; 'peermon ssh-config prepare' checks again";
+/// The reasons for which this user's ssh may not get into a host.
+const LOGIN_FAULTS: [ExclusionReason; 2] = [ExclusionReason::LoginFailed, ExclusionReason::UnknownHostKey];
 
 /// The size and shape of a job.
 pub(super) struct Job {
     pub request: SlotRequest,
     pub slots: SlotsPerHost,
     pub format: HostfileFormat,
+    pub naming: HostNamingMode,
     /// Whether `--wait` was given.
     pub waits: bool,
+    /// The last warning about logins, which the rounds of `--wait` do not repeat.
+    pub login_warning: RefCell<String>,
 }
 
 impl Job {
@@ -72,10 +81,13 @@ impl Job {
         ranking: &mut Ranking<'a>,
         console: Option<&Console>,
     ) -> SlotAssignment<'a> {
-        let refusing = refusing_hosts(query, table);
-        exclude_untrusted_host_names(query, ranking, console);
+        let mut refusing = refusals::refusing_hosts(&query.settings.environment);
+        // `mpirun` needs no login on this host.
+        refusing.retain(|host| *host != table.own);
+
+        exclude_untrusted_host_names(query, ranking, None);
         self.exclude_unusable_hosts(query, table, ranking);
-        self.exclude_refusing_hosts(&refusing, table, ranking);
+        self.exclude_hosts_without_login(&refusing, query, table, ranking, console);
         refusals::demote_refusing_hosts(&refusing, ranking, None);
         if self.is_fitted(query) {
             let assignment = fit_slots(&ranking.eligible, self.request, self.slots, &refusing);
@@ -92,46 +104,101 @@ impl Job {
         assignment
     }
 
-    /// Why the launcher cannot start processes on `host`, according to that host's report.
-    pub fn obstacle(&self, host: &HostView, table: &HostTable) -> Option<ExclusionReason> {
+    /// Whether the launcher would have to log in to `host`, which reports no sshd.
+    fn misses_sshd(&self, host: &HostView, table: &HostTable) -> bool {
         let traits = self.format.traits();
         let needs_sshd = if host.id == table.own { traits.needs_local_login } else { traits.needs_logins };
-        if needs_sshd && lacks_sshd(host) {
-            return Some(ExclusionReason::SshdDown);
-        }
-
-        let is_tmp_full = free_bytes_in_dir(host, TMP_DIR_NAME).is_some_and(|free| free < TMP_FREE_BYTES_MIN);
-        (is_tmp_full && self.format.is_for_open_mpi()).then_some(ExclusionReason::TmpFull)
+        needs_sshd && lacks_sshd(host)
     }
 
-    /// Excludes the hosts that have an obstacle. If all have one, they are kept, except under `--strict` or if `--wait`
-    /// can wait for a usable host.
+    fn misses_tmp_space(&self, host: &HostView) -> bool {
+        self.format.is_for_open_mpi()
+            && free_bytes_in_dir(host, TMP_DIR_NAME).is_some_and(|free| free < TMP_FREE_BYTES_MIN)
+    }
+
+    /// The eligible hosts or, under `--wait`, all that could become eligible.
+    fn candidates<'a>(&self, query: &HostQuery, table: &'a HostTable, ranking: &Ranking<'a>) -> Vec<&'a HostView> {
+        if !self.waits {
+            return ranking.best(usize::MAX);
+        }
+        let workers = table.hosts.iter().filter(|host| host.state.is_available() && !host.collector);
+        workers.filter(|host| is_name_allowed(query, host) && query.could_become_eligible(host, table)).collect()
+    }
+
+    /// Excludes the hosts without sshd, unless no candidate has one: the lab may use another kind of ssh server. Then
+    /// excludes those with a full `/tmp`, unless that leaves none and `--strict` is absent.
     fn exclude_unusable_hosts(&self, query: &HostQuery, table: &HostTable, ranking: &mut Ranking<'_>) {
-        let is_usable = |host: &HostView| self.obstacle(host, table).is_none();
-        let has_usable_host = if self.waits {
-            let mut workers = table.hosts.iter().filter(|host| host.state.is_available() && !host.collector);
-            workers.any(|host| is_usable(host) && query.could_become_eligible(host, table))
-        } else {
-            ranking.eligible.iter().any(|ranked| is_usable(ranked.host))
-        };
-        if !has_usable_host && !query.is_strict() {
-            return;
+        let mut candidates = self.candidates(query, table, ranking);
+        if candidates.iter().any(|host| !lacks_sshd(host)) {
+            ranking.exclude(&ExclusionReason::SshdDown, |host| self.misses_sshd(host, table));
+            candidates.retain(|host| !self.misses_sshd(host, table));
         }
-
-        for reason in &OBSTACLES {
-            ranking.exclude(reason, |host| self.obstacle(host, table).as_ref() == Some(reason));
+        if query.is_strict() || candidates.iter().any(|host| !self.misses_tmp_space(host)) {
+            ranking.exclude(&ExclusionReason::TmpFull, |host| self.misses_tmp_space(host));
         }
     }
 
-    /// Excludes a host if it alone refused the user's login, and another can take its place. Otherwise the cause is
-    /// probably the user's key, which may have been loaded since.
-    fn exclude_refusing_hosts(&self, refusing: &[NodeId], table: &HostTable, ranking: &mut Ranking<'_>) {
-        let mut remote_ids = ranking.eligible.iter().map(|ranked| ranked.host.id).filter(|id| *id != table.own);
-        let refusing_count =
-            table.hosts.iter().filter(|host| host.state.is_available() && refusing.contains(&host.id)).count();
-        let is_hosts_fault = refusing_count == 1 && remote_ids.any(|id| !refusing.contains(&id));
-        if self.format.traits().needs_logins && is_hosts_fault {
-            ranking.exclude(&ExclusionReason::LoginFailed, |host| refusing.contains(&host.id));
+    /// Names the remote hosts that refused the user's login or have an unknown key. Excludes them if they are
+    /// at most half of the remote candidates. Otherwise the cause is probably the user's own set-up.
+    fn exclude_hosts_without_login(
+        &self,
+        refusing: &[NodeId],
+        query: &HostQuery,
+        table: &HostTable,
+        ranking: &mut Ranking<'_>,
+        console: Option<&Console>,
+    ) {
+        let mut remote_hosts = self.candidates(query, table, ranking);
+        remote_hosts.retain(|host| host.id != table.own);
+        let faults = self.login_faults(&remote_hosts, refusing, query, table);
+        let Some(names) = describe_faults(&faults, &LOGIN_FAULTS) else { return };
+
+        let mut verdict = "logins may fail or hang on";
+        if self.format.traits().needs_logins && faults.len() * 2 <= remote_hosts.len() {
+            verdict = "omitted";
+            for (faulty, reason) in &faults {
+                ranking.exclude(reason, |host| host.id == faulty.id);
+            }
+        }
+
+        let warning = format!("{verdict} {names}; run 'peermon ssh-config prepare'");
+        if let Some(console) = console
+            && self.login_warning.replace(warning.clone()) != warning
+        {
+            console.warn(warning);
+        }
+    }
+
+    fn login_faults<'a>(
+        &self,
+        hosts: &[&'a HostView],
+        refusing_ids: &[NodeId],
+        query: &HostQuery,
+        table: &HostTable,
+    ) -> Vec<(&'a HostView, ExclusionReason)> {
+        let (refusing, mut others): (Vec<&HostView>, _) =
+            hosts.iter().partition(|host| refusing_ids.contains(&host.id));
+        let mut faults: Vec<_> = refusing.into_iter().map(|host| (host, ExclusionReason::LoginFailed)).collect();
+
+        // A program that replaces ssh may keep its keys elsewhere.
+        let login = LoginSettings::new(&query.settings, SshOptions::default());
+        if self.format.traits().needs_logins && login.program == "ssh" && !demo::is_demo(&query.daemon) {
+            others.retain(|host| !is_local(host.address));
+            let unknown = names::hosts_with_unknown_keys(others, table, self.format, self.naming, &login);
+            faults.extend(unknown.into_iter().map(|host| (host, ExclusionReason::UnknownHostKey)));
+        }
+        faults
+    }
+
+    /// Names the chosen hosts that were kept despite a fault of their own.
+    pub fn warn_if_unusable(&self, chosen: &[&HostView], table: &HostTable, console: &Console) {
+        let without_sshd: Vec<_> = chosen.iter().copied().filter(|host| self.misses_sshd(host, table)).collect();
+        if !without_sshd.is_empty() {
+            console.warn(format_args!("no sshd is visible on {}; {OTHER_SSH_SERVER_HINT}", list_names(&without_sshd)));
+        }
+
+        if chosen.iter().any(|host| self.misses_tmp_space(host)) {
+            console.warn(format_args!("the job will probably fail on {} (with a full /tmp)", list_names(chosen)));
         }
     }
 
@@ -144,18 +211,15 @@ impl Job {
     }
 }
 
-/// Lists those of `hosts` whose reason is an obstacle, as in `node3, node4 (without sshd)`. `None` if there are none.
-pub(super) fn describe_obstacles(hosts: &[(&HostView, ExclusionReason)]) -> Option<String> {
+/// Lists those of `hosts` that have one of `reasons`, as in `node3, node4 (without sshd)`. `None` if there are none.
+pub(super) fn describe_faults(hosts: &[(&HostView, ExclusionReason)], reasons: &[ExclusionReason]) -> Option<String> {
     let mut groups = Vec::new();
-    for obstacle in &OBSTACLES {
+    for fault in reasons {
         let affected: Vec<&HostView> =
-            hosts.iter().filter(|(_, reason)| reason == obstacle).map(|(host, _)| *host).collect();
-        if affected.is_empty() {
-            continue;
+            hosts.iter().filter(|(_, reason)| reason == fault).map(|(host, _)| *host).collect();
+        if !affected.is_empty() {
+            groups.push(format!("{} ({})", list_names(&affected), fault.short_label()));
         }
-
-        let advice = if *obstacle == ExclusionReason::LoginFailed { RECHECK_ADVICE } else { "" };
-        groups.push(format!("{} ({}){advice}", list_names(&affected), obstacle.short_label()));
     }
     (!groups.is_empty()).then(|| groups.join(" and "))
 }
@@ -163,24 +227,6 @@ pub(super) fn describe_obstacles(hosts: &[(&HostView, ExclusionReason)]) -> Opti
 fn move_to_front(assignment: &SlotAssignment<'_>, ranking: &mut Ranking<'_>) {
     let positions: BTreeMap<NodeId, usize> = assignment.hosts.iter().map(|chosen| chosen.host.id).zip(0..).collect();
     ranking.eligible.sort_by_cached_key(|ranked| positions.get(&ranked.host.id).copied().unwrap_or(usize::MAX));
-}
-
-/// The hosts that recently refused the user's login. This host is omitted, because `mpirun` needs no login here.
-fn refusing_hosts(query: &HostQuery, table: &HostTable) -> Vec<NodeId> {
-    let mut hosts = refusals::refusing_hosts(&query.settings.environment);
-    hosts.retain(|host| *host != table.own);
-    hosts
-}
-
-pub(super) fn warn_if_logins_fail(hosts: &[&HostView], query: &HostQuery, table: &HostTable, console: &Console) {
-    let refusing_ids = refusing_hosts(query, table);
-    let refusing: Vec<&HostView> = hosts.iter().copied().filter(|host| refusing_ids.contains(&host.id)).collect();
-    if !refusing.is_empty() {
-        console.warn(format_args!(
-            "{} recently refused your login, but too few other hosts are eligible{RECHECK_ADVICE}",
-            list_names(&refusing)
-        ));
-    }
 }
 
 /// Names the hosts on which the requested slots exceed the idle CPUs. Pending work may never start, so it does not count.

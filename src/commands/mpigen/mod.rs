@@ -10,6 +10,7 @@ pub(super) mod names;
 mod network;
 mod overwrite;
 
+use std::cell::RefCell;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -26,6 +27,7 @@ use crate::client::HostTable;
 use crate::config::values::Count;
 use crate::facts::physical_cores;
 use crate::launch::reserve::listing::{GrantedGpus, wait_for_hosts};
+use crate::launch::ssh::candidates::exclude_untrusted_host_names;
 use crate::launch::ssh::command::LoginSettings;
 use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::plain_logins::PlainLogins;
@@ -64,7 +66,7 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
             limit,
             job.host_count().unwrap_or(1),
             // How many hosts the job wants from this round's ranking, and how far a given set of hosts falls short.
-            |query, round| job.choose(query, round.table, &mut round.ranking, None).hosts.len(),
+            |query, round| job.choose(query, round.table, &mut round.ranking, Some(console)).hosts.len(),
             |hosts| job.assign_in_order(hosts).shortfall,
             console,
         )?,
@@ -83,8 +85,8 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     let mut logins = PlainLogins::new(&login);
     // The demo's names never resolve.
     let explains_addresses = args.verbose && !demo::is_demo(&query.daemon);
-    let naming = host_naming(args);
-    let entries = names::hostfile_entries(&hosts, &table, format, naming, explains_addresses, &mut logins, console)?;
+    let entries =
+        names::hostfile_entries(&hosts, &table, format, job.naming, explains_addresses, &mut logins, console)?;
 
     // Write.
     warn_if_slots_are_hyperthreads(&chosen, job.slots, format, console);
@@ -138,7 +140,14 @@ fn describe_job(args: &MpigenArgs, query: &mut HostQuery) -> Result<Job, Failure
         // The work runs on the GPUs, so a faster CPU does not make a host better.
         query.ignore_clocks();
     }
-    Ok(Job { request, slots, format, waits: args.wait.is_some() })
+    Ok(Job {
+        request,
+        slots,
+        format,
+        naming: host_naming(args),
+        waits: args.wait.is_some(),
+        login_warning: RefCell::default(),
+    })
 }
 
 /// Makes the final choice, explains it, and fails or warns if it falls short.
@@ -150,6 +159,7 @@ fn choose_hosts<'a>(
     console: &Console,
 ) -> Result<Vec<HostSlots<'a>>, Failure> {
     let mut ranking = query.rank(host_table);
+    exclude_untrusted_host_names(query, &mut ranking, Some(console));
     let SlotAssignment { hosts: slots_by_host, shortfall: missing_count } =
         job.choose(query, host_table, &mut ranking, Some(console));
     console.print_stderr(&query.explanation(&ranking, host_naming(args)));
@@ -162,7 +172,7 @@ fn choose_hosts<'a>(
     query.check_enough_hosts(&ranking, host_table, None)?;
     if missing_count > 0 {
         let mut message = describe_shortfall(&slots_by_host, missing_count, job.request);
-        if let Some(hosts) = choice::describe_obstacles(&ranking.excluded) {
+        if let Some(hosts) = choice::describe_faults(&ranking.excluded, &choice::HOST_FAULTS) {
             message = format!("{message}; omitted {hosts}");
         }
 
@@ -176,11 +186,7 @@ fn choose_hosts<'a>(
     }
 
     let rows: Vec<&HostView> = slots_by_host.iter().map(|host_slots| host_slots.host).collect();
-    choice::warn_if_logins_fail(&rows, query, host_table, console);
-    let unusable: Vec<_> = rows.iter().filter_map(|host| Some((*host, job.obstacle(host, host_table)?))).collect();
-    if let Some(hosts) = choice::describe_obstacles(&unusable) {
-        console.warn(format_args!("no host is usable, so the job will probably fail on {hosts}"));
-    }
+    job.warn_if_unusable(&rows, host_table, console);
 
     if args.verbose {
         let fields = table::columns_to_show(&[], host_naming(args), &host_table.hosts);

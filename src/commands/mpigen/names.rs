@@ -28,10 +28,7 @@ pub(super) fn hostfile_entries(
     logins: &mut PlainLogins<'_>,
     console: &Console,
 ) -> Result<Vec<String>, Failure> {
-    let name_resolution_context = match naming {
-        HostNamingMode::Names => resolve_host_names(hosts, format, logins),
-        HostNamingMode::Addresses => NameResolutionContext::default(),
-    };
+    let name_resolution_context = resolve_host_names(hosts, format, naming, logins);
     let entries = host_naming::host_entries(hosts, &table.hosts, format, naming, &name_resolution_context);
 
     let mut hosts_by_problem: BTreeMap<HostNameProblem, Vec<&HostView>> = BTreeMap::new();
@@ -93,11 +90,36 @@ pub(super) fn hostfile_entries(
     Ok(entries.into_iter().filter_map(|entry| entry.text).collect())
 }
 
+/// Those of `hosts` whose key the launcher's ssh would ask about or reject. A key counts if it is recorded under the
+/// host's name, or under the form in which the host would be written.
+pub(super) fn hosts_with_unknown_keys<'a>(
+    hosts: Vec<&'a HostView>,
+    table: &HostTable,
+    format: HostfileFormat,
+    naming: HostNamingMode,
+    login: &LoginSettings,
+) -> Vec<&'a HostView> {
+    let mut logins = PlainLogins::new(login);
+    let mut hosts = logins.hosts_with_unknown_keys(hosts);
+
+    let context = resolve_host_names(&hosts, format, naming, &mut logins);
+    let mut entries = host_naming::host_entries(&hosts, &table.hosts, format, naming, &context).into_iter();
+    hosts.retain(|host| {
+        let substitute = entries.next().and_then(|entry| substitute(host, &entry.text?, format));
+        substitute.is_none_or(|substitute| logins.lacks_key(&substitute.destination))
+    });
+    hosts
+}
+
 fn resolve_host_names(
     hosts: &[&HostView],
     format: HostfileFormat,
+    naming: HostNamingMode,
     logins: &mut PlainLogins<'_>,
 ) -> NameResolutionContext {
+    if naming == HostNamingMode::Addresses {
+        return NameResolutionContext::default();
+    }
     let addresses_by_name = resolver::resolve_all(host_naming::names_to_look_up(hosts, format), LOOKUP_TIMEOUT);
 
     // A name that does not resolve to its host is still usable if the launcher passes it to ssh, and ssh's
@@ -158,7 +180,7 @@ pub(in crate::commands) fn share_host_keys(
 ) -> Result<(), Failure> {
     let format = HostfileFormat::default();
     let mut logins = PlainLogins::new(login);
-    let context = resolve_host_names(hosts, format, &mut logins);
+    let context = resolve_host_names(hosts, format, HostNamingMode::Names, &mut logins);
     let entries = host_naming::host_entries(hosts, &table.hosts, format, HostNamingMode::Names, &context);
 
     let substitutes = hosts.iter().zip(entries).filter_map(|(host, entry)| substitute(host, &entry.text?, format));

@@ -3,17 +3,15 @@
 //! MPI libraries assume that every interface leads to every host. A bridge such as docker0 has the same address on all
 //! hosts, so a process that uses it connects to its own host.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use ipnet::IpNet;
 use nix::unistd::gethostname;
 
 use super::LOOKUP_TIMEOUT;
 use crate::cli::console::Console;
 use crate::cli::render::hostfile::MpiLauncher;
 use crate::client::HostTable;
-use crate::launch::mpi::MpiSettings;
+use crate::launch::mpi::{MpiSettings, covering_subnets};
 use crate::launch::ssh::command::LoginSettings;
 use crate::model::HostView;
 use crate::os::net::addresses::{LocalAddress, is_local, local_addresses};
@@ -37,7 +35,7 @@ pub(super) fn print_options(hosts: &[&HostView], table: &HostTable, launcher: Mp
             if let Some(risk) = risk
                 && is_unset(&["btl_tcp_if_"])
             {
-                let subnets = covering_subnets(hosts);
+                let subnets = covering_subnets(&hosts.iter().map(|host| host.address).collect::<Vec<_>>(), &[]);
                 console.info(format_args!("{risk}; if the job hangs, use mpirun --mca btl_tcp_if_include {subnets}"));
             }
         }
@@ -91,14 +89,4 @@ fn describe_risk(hosts: &[&HostView], own_address: IpAddr, interfaces: &[LocalAd
     });
     let local = interfaces.iter().find(|local| local.address != own_address && is_routable_ipv4(local.address));
     advertised.or_else(|| Some(format!("this host also has the interface {}", local?.interface)))
-}
-
-/// Covers the hosts with as few subnets as possible, and then makes those as small as possible. All have one size, from
-/// /16 to /24. For example, 10.0.0.5 and 10.0.1.5 give 10.0.0.0/23. Open MPI does not need the real netmasks.
-fn covering_subnets(hosts: &[&HostView]) -> String {
-    let subnets = |length| -> BTreeSet<IpNet> {
-        hosts.iter().flat_map(|host| IpNet::new(host.address, length)).map(|subnet| subnet.trunc()).collect()
-    };
-    let fewest = (16..=24).rev().map(subnets).min_by_key(BTreeSet::len).unwrap_or_default();
-    fewest.iter().map(IpNet::to_string).collect::<Vec<_>>().join(",")
 }

@@ -5,7 +5,7 @@ use crate::cli::console::Console;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::option_checks::mistaken_free_field_warning;
-use crate::cli::host_query::shortage::{HostCounts, no_eligible_host_error};
+use crate::cli::host_query::shortage::HostCounts;
 use crate::cli::host_query::{HostQuery, HostTableReply};
 use crate::cli::host_table::{isolation_warning, local_host};
 use crate::cli::render::fold::CommonDomain;
@@ -168,7 +168,7 @@ impl HostListing {
             && !self.include_unavailable
             && let Some((_, reason)) = ranking.excluded.iter().find(|(host, _)| host.id == table.own)
         {
-            return Some(no_eligible_host_error(format_args!("this host is not eligible ({reason})"), table));
+            return Some(self.query.too_few_hosts_error(format_args!("this host is not eligible ({reason})"), table));
         }
 
         let counts = HostCounts {

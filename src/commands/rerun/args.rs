@@ -1,7 +1,7 @@
 //! Arguments of `peermon rerun`.
 
-use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
+use clap::{Args, ValueEnum};
 
 use crate::cli::args::ClientArgs;
 use crate::commands::help;
@@ -32,6 +32,9 @@ pub struct RerunArgs {
     /// Also rerun lost jobs that may still be running
     #[arg(long)]
     pub force: bool,
+    /// Choose the version of a shell script that has changed since the submission
+    #[arg(long, value_name = "VERSION")]
+    pub script: Option<ScriptVersion>,
     /// Replace the time limit, such as 12h
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = checked(str::parse::<TimeLimit>))]
     pub time: Option<String>,
@@ -39,7 +42,7 @@ pub struct RerunArgs {
     #[arg(long, value_name = "SIZE", allow_hyphen_values = true, value_parser = checked(parse_memory_mib))]
     pub memory: Option<String>,
     /// Replace the reserved GPUs: 2, 24G, 2x24G or a100:2
-    #[arg(long, value_name = "[Nx]KIND", value_parser = checked(str::parse::<GpuRequest>))]
+    #[arg(long, value_name = "[Nx]KIND", value_parser = checked(GpuRequest::parse_allowing_zero))]
     pub gpu: Option<String>,
     /// Replace the number of reserved CPUs
     #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = checked(parse_cpus))]
@@ -53,6 +56,15 @@ pub struct RerunArgs {
     /// The daemon to ask about the jobs. A rerun uses that of its original.
     #[command(flatten)]
     pub client: ClientArgs,
+}
+
+/// The value of `--script`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum ScriptVersion {
+    /// Run what each job was submitted with
+    Saved,
+    /// Run the file as it is now
+    Current,
 }
 
 /// Accepts the texts that `parse` accepts.

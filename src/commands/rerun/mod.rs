@@ -1,6 +1,7 @@
 //! `peermon rerun`: submits detached jobs again, each from a process that has its saved environment.
 
 pub mod args;
+mod changed_scripts;
 mod failures;
 mod overrides;
 
@@ -21,7 +22,7 @@ use crate::jobs::lookup::survey::{Job, survey};
 use crate::jobs::lookup::watch::require_record;
 use crate::jobs::records::JobRecord;
 use crate::model::job::{JobId, JobState};
-use args::RerunArgs;
+use args::{RerunArgs, ScriptVersion};
 use failures::{CONSECUTIVE_FAILURES_MAX, FailureCounts};
 use overrides::Overrides;
 
@@ -47,7 +48,10 @@ pub fn run(args: &RerunArgs, console: &Console) -> Result<Exit, Failure> {
     // an error.
     let needs_no_rerun = |job: &&Job| job.stored.is_some() && !can_be_rerun(job.summary.state);
     selection.ids.retain(|id| selection.explicit_ids.contains(id) || !jobs.get(id).is_some_and(needs_no_rerun));
-    let exit = resubmit_all(&session, &selection, &jobs, &overrides, args.force);
+    let mut rerun_ids = selection.ids.clone();
+    rerun_ids.retain(|id| !jobs.get(id).is_some_and(needs_no_rerun));
+    changed_scripts::check(&session.store, &rerun_ids, args.script)?;
+    let exit = resubmit_all(&session, &selection, &jobs, &overrides, args);
 
     if !unconfirmed_ids.is_empty() {
         let ids = join_ids(&unconfirmed_ids);
@@ -81,19 +85,19 @@ fn resubmit_all(
     selection: &Selection,
     jobs: &BTreeMap<JobId, &Job>,
     overrides: &Overrides,
-    is_forced: bool,
+    args: &RerunArgs,
 ) -> Exit {
     let mut exit = Exit::Success;
     let mut failures = FailureCounts::default();
     let mut skipped_ids = Vec::new();
     for id in &selection.ids {
         let result = require_record(&selection.snapshot, *id, "command").and_then(|record| {
-            check_state(session, &selection.snapshot, jobs[id], is_forced)?;
+            check_state(session, &selection.snapshot, jobs[id], args.force)?;
             let is_explicit = selection.explicit_ids.contains(id);
             // Repeated login failures skip every job with that login. Other failures skip only jobs not given by id.
             if failures.has_login_failed(record) || !is_explicit && failures.have_similar_jobs_failed(record) {
                 skipped_ids.push(*id);
-            } else if let Some(status) = resubmit(session, record, overrides)? {
+            } else if let Some(status) = resubmit(session, record, overrides, args.script)? {
                 failures.record(record, status);
                 if !status.success() {
                     exit = Exit::Failed;
@@ -150,7 +154,12 @@ fn check_state(session: &JobSession, snapshot: &JobSnapshot, job: &Job, is_force
 
 /// Returns the status of the submitting process, which reports its own errors. Returns `None` if another command has
 /// rerun the job, or holds the lock to do so.
-fn resubmit(session: &JobSession, record: &JobRecord, overrides: &Overrides) -> Result<Option<ExitStatus>, Failure> {
+fn resubmit(
+    session: &JobSession,
+    record: &JobRecord,
+    overrides: &Overrides,
+    script: Option<ScriptVersion>,
+) -> Result<Option<ExitStatus>, Failure> {
     let id = record.id;
     let store = &session.store;
     let console = session.console;
@@ -181,6 +190,9 @@ fn resubmit(session: &JobSession, record: &JobRecord, overrides: &Overrides) -> 
     let command = submission.arguments.split_off(submission.arguments.len().saturating_sub(record.command.len()));
     overrides.apply(&mut submission.arguments);
     submission.arguments.extend(command);
+    if script == Some(ScriptVersion::Current) {
+        submission.forget_script_text();
+    }
 
     let status =
         submission.spawn_rerun_process(&overrides.variables).and_then(|mut child| child.wait()).map_err(to_failure)?;

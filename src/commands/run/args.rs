@@ -10,6 +10,7 @@ use crate::cli::args::{ChooseArgs, ClientArgs};
 use crate::commands::help;
 use crate::config::export::Export;
 use crate::config::values::{Count, TimeLimit, WaitTime};
+use crate::facts::GpuRequest;
 use crate::jobs::caller::environment::EnvVarArg;
 use crate::model::job::{JOB_LABEL_BYTES_MAX, is_valid_label};
 use crate::model::parse::size;
@@ -24,6 +25,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("peermon run --gpu 1 -t", "Open a shell with a reserved GPU."),
     ("peermon run --gpu 1 -L 8888:localhost:8888 -- jupyter lab", "Reach a notebook at localhost:8888."),
     ("peermon run -n 2 --gpu 2 -- torchrun train.py", "Train on two hosts with two GPUs each."),
+    ("peermon run -n 3 --cpus 2 --mpi -- mpirun ./pi", "Run six MPI ranks on three hosts."),
     (
         "parallel -j8 peermon run --gpu 1 -- python train.py --seed {} ::: {1..100}",
         "Run 100 jobs, eight at a time, each on its own GPU.",
@@ -38,7 +40,7 @@ const RETRIES_MAX: u32 = 100;
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = help::format_examples(EXAMPLES))]
 #[command(mut_arg("command", |command| command.required(false).required_unless_present("terminal")))]
-#[command(mut_arg("gpu", |gpu| gpu.help_heading(None).display_order(0)))]
+#[command(mut_arg("gpu", |gpu| gpu.help_heading(None).display_order(0).value_parser(GpuRequest::parse_allowing_zero)))]
 #[command(mut_args(help::hide_reservation_lookalike))]
 pub struct RunArgs {
     /// Allocate a terminal; without COMMAND, run your shell
@@ -53,12 +55,18 @@ pub struct RunArgs {
     /// Run a detached job again, up to N times, if it fails or is lost [default: 0]
     #[arg(long, value_name = "N", requires = "detach", allow_hyphen_values = true, value_parser = parse_retries)]
     pub retries: Option<u32>,
+    /// Start a detached job only while fewer than N with its --name are running
+    #[arg(long, value_name = "N", requires_all = ["detach", "name"], allow_hyphen_values = true)]
+    pub max_running: Option<Count>,
     /// Forward a local port to the job's host, as ssh -L does; may be repeated
     #[arg(short = 'L', value_name = "PORT:HOST:HOSTPORT")]
     pub forwards: Vec<OsString>,
     /// Start one copy on each of N hosts, all or none, with the variables that torchrun needs
     #[arg(short, long, value_name = "N", allow_hyphen_values = true)]
     pub num: Option<Count>,
+    /// Start COMMAND only on the first host, and give its mpirun one slot for each reserved GPU or CPU of every host
+    #[arg(long, conflicts_with = "terminal")]
+    pub mpi: bool,
     /// End the job after it has run for TIME, such as 30m, 8h or 8:00:00 [default: the host's limit]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     pub time: Option<TimeLimit>,
@@ -78,6 +86,25 @@ pub struct RunArgs {
     /// The job.
     #[command(flatten)]
     pub job: JobArgs,
+    /// Whether `--gpu 0` was given. See [`RunArgs::normalised`].
+    #[arg(skip)]
+    pub declines_gpus: bool,
+}
+
+impl RunArgs {
+    /// Replaces `--gpu 0` by `declines_gpus`, because all other code takes a GPU request to mean at least one.
+    pub(super) fn normalised(&self) -> Self {
+        let mut args = self.clone();
+        args.declines_gpus = args.job.choose.gpu.take_if(|request| request.count == 0).is_some();
+        args
+    }
+}
+
+impl RunArgs {
+    /// The number of hosts, if the job is made of ranks. An MPI job always is, even on one host.
+    pub(crate) fn rank_count(&self) -> Option<Count> {
+        self.num.or(self.mpi.then_some(Count(1)))
+    }
 }
 
 /// The arguments that `run` and `workers` share.

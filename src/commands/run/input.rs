@@ -15,13 +15,15 @@ use nix::unistd::getppid;
 use procfs::process::{Process, Stat};
 
 use crate::cli::exit::{Exit, Failure};
-use crate::launch::script_position::is_interpreter;
+use crate::launch::command_line::{CommandLine, is_interpreter};
 use crate::os::shell;
 
 /// How long a running caller is given to close its copy of our pipe.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) fn reject_if_given(command: &[String]) -> Result<(), Failure> {
+    reject_interpreter_without_script(command)?;
+
     let source = fs::read_link("/proc/self/fd/0").unwrap_or_default();
     // sshd and cron are parents whose descriptors cannot be read.
     if !is_meant_for_job(&source).unwrap_or(false) {
@@ -39,6 +41,19 @@ pub(super) fn reject_if_given(command: &[String]) -> Result<(), Failure> {
         shell::quote(&format!("{} <{file}", shell::join(command)))
     );
     Err(Failure::new(Exit::Usage, "a detached job gets no standard input", hint))
+}
+
+/// `bash <job.sh` would run nothing and succeed. It is refused whatever the input is, since that cannot always be told.
+fn reject_interpreter_without_script(command: &[String]) -> Result<(), Failure> {
+    let Some(line) = CommandLine::parse(command).filter(CommandLine::reads_input) else { return Ok(()) };
+    // `./julia` is the user's own program.
+    if Path::new(line.program).parent() == Some(Path::new(".")) {
+        return Ok(());
+    }
+
+    let message = format!("a detached job gets no standard input, so {} would run nothing", line.program);
+    let hint = format!("save the script as FILE, and submit: {} FILE </dev/null", shell::quote(line.program));
+    Err(Failure::new(Exit::Usage, message, hint))
 }
 
 fn is_meant_for_job(source: &Path) -> io::Result<bool> {
@@ -96,7 +111,7 @@ fn caller_id() -> io::Result<i32> {
     loop {
         let command = fs::read(format!("/proc/{id}/cmdline"))?;
         let program = String::from_utf8_lossy(command.split(|byte| *byte == 0).next().unwrap_or_default());
-        if !command.ends_with(&own_command) || is_interpreter(&program) {
+        if !command.ends_with(&own_command) || is_interpreter(&*program) {
             return Ok(id);
         }
         id = stat(id)?.ppid;

@@ -7,7 +7,7 @@ pub mod args;
 mod input;
 mod log_path;
 pub(super) mod prepare;
-mod retries;
+mod queue_options;
 mod script;
 pub(super) mod slurm;
 pub(super) mod ssh_checks;
@@ -21,6 +21,7 @@ use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::commands::args::Command;
 use crate::commands::invocation::Invocation;
+use crate::config::values::Count;
 use crate::jobs::caller::foreground::{self, JobRankMode, NoopLaunchObserver};
 use crate::jobs::caller::host_search::{GiveUp, HostSearch};
 use crate::jobs::caller::plan::JobPlan;
@@ -30,7 +31,7 @@ use crate::jobs::caller::terminal;
 use crate::jobs::detached::Submission;
 use crate::jobs::detached::launch::DetachedLaunch;
 use crate::jobs::detached::submit::{self, CommandLine};
-use crate::jobs::records::JobStore;
+use crate::jobs::records::{Attempt, JobStore};
 use crate::launch::launcher::{Launcher, add_port_hint};
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, WaitLimit, to_wait_limit};
 use crate::model::job::JobId;
@@ -43,6 +44,7 @@ use script::Script;
 
 /// Runs the job and exits with its status. Returns only if peermon itself fails.
 pub fn run(args: &RunArgs, console: &Console) -> Result<Exit, Failure> {
+    let args = &args.normalised();
     let code =
         launch(args, console).map_err(|failure| add_port_hint(failure, &args.job.client).with_wrapper_exit_code())?;
     process::exit(code)
@@ -50,13 +52,14 @@ pub fn run(args: &RunArgs, console: &Console) -> Result<Exit, Failure> {
 
 fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     reject_time_as_command(args)?;
+    slurm::mpirun::reject_copies(args)?;
     let (mut plan, mut launcher) = prepare_run(args, console)?;
     ssh_checks::check_options(launcher.login(), &args.forwards).map_err(slurm::add_hint)?;
     // Occupy the local ports of `-L`, so that no other program takes them while the job waits.
     plan.held_ports = ssh_checks::bind_forwarded_ports(&args.forwards)?.into();
 
     let script = Script::find(&plan.spec);
-    slurm::script::advise(script.as_ref(), &args.job, &plan)?;
+    slurm::script::advise(script.as_ref(), args, &plan)?;
     if let Some(script) = script.filter(|script| script.has_harmful_crlf) {
         plan.warn_once(format_args!("{} has CRLF line ends; convert it with dos2unix", script.name()));
     }
@@ -70,6 +73,7 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     }
 
     launcher.warn_if_isolated();
+    plan.note_submitted_scripts();
     plan.port_forwards.clone_from(&args.forwards);
     plan.prints_host_name = args.job.verbose || console.is_stderr_terminal();
     if args.terminal {
@@ -132,8 +136,10 @@ fn submit_detached(
     let console = plan.console.clone();
 
     let log = args.log.as_deref().map(|pattern| log_path::expand(pattern, &plan));
-    let attempt = retries::first_attempt(args, &launcher)?;
-    let command_line = CommandLine { arguments, log: log.as_deref(), rerun_of, attempt };
+    queue_options::check(args, &launcher)?;
+    let attempt = args.retries.map(|retries| Attempt { number: 1, retries });
+    let max_running = args.max_running.map(|Count(limit)| limit);
+    let command_line = CommandLine { arguments, log: log.as_deref(), rerun_of, attempt, max_running };
     let code = submit::submit(plan, launcher, requester, wait_limit(args), command_line)?;
 
     if code == 0
@@ -155,9 +161,15 @@ pub(super) fn resubmit() -> io::Result<()> {
     demo::suppress_notice();
     let console = Console::new("peermon rerun");
     let result = parse_saved_arguments(&original.arguments).and_then(|args| {
+        slurm::mpirun::reject_copies(&args)?;
         let (mut plan, launcher) = prepare_run(&args, &console)?;
         let original_id = original.apply_to_rerun(&mut plan);
-        slurm::script::check_variables(Script::find(&plan.spec).as_ref(), &args.job, &plan)?;
+        // A saved script was checked when it was submitted.
+        if !original.has_script_text()
+            && let Some(script) = Script::find(&plan.spec)
+        {
+            slurm::script::check_needs(&script, &args, &plan)?;
+        }
         submit_detached(&args, plan, launcher, original.arguments.clone(), Some(original_id))
     });
     if let Err(failure) = &result {
@@ -183,7 +195,7 @@ pub(super) fn launch_detached() -> io::Result<()> {
         detached.apply_submission_to_plan(&mut plan);
         detached.submission.apply_saved_script(&mut plan);
         if let Some(attempt) = detached.submission.record.attempt() {
-            plan.context.set(retries::ATTEMPT_VAR, attempt.number.to_string());
+            plan.context.set(queue_options::ATTEMPT_VAR, attempt.number.to_string());
         }
 
         // Time in the queue counts against `--wait`. The request was accepted earlier, so a stopped daemon only delays
@@ -206,7 +218,7 @@ pub(super) fn launch_detached() -> io::Result<()> {
 
 fn parse_saved_arguments(arguments: &[OsString]) -> Result<RunArgs, Failure> {
     match Invocation::from_argv(arguments.iter().cloned()).parse() {
-        Ok(Command::Run(args)) => Ok(RunArgs::clone(&args)),
+        Ok(Command::Run(args)) => Ok(args.normalised()),
         _ => Err(Failure::new(Exit::Usage, "this peermon does not understand the job's command line", "")),
     }
 }
@@ -218,7 +230,7 @@ fn wait_limit(args: &RunArgs) -> WaitLimit {
 
 fn rank_mode(args: &RunArgs) -> JobRankMode {
     let gpus_per_host = args.job.choose.gpu.as_ref().map(|request| request.count);
-    args.num.map_or(JobRankMode::Single, |_| JobRankMode::Ranks { gpus_per_host })
+    args.rank_count().map_or(JobRankMode::Single, |_| JobRankMode::Ranks { gpus_per_host })
 }
 
 fn build_requester(args: &RunArgs, plan: &JobPlan, wait_limit: WaitLimit) -> ReservationRequester {

@@ -19,6 +19,8 @@ use crate::jobs::caller::environment::{self, CallerEnvironment};
 use crate::jobs::caller::plan::JobPlan;
 use crate::jobs::caller::status::io_error_mapper;
 use crate::jobs::frames::{self, JobRole, JobSpec};
+use crate::jobs::mpi::MpiLayout;
+use crate::jobs::program_files::ScriptVersions;
 use crate::jobs::records::{JobStore, local_hostname};
 use crate::jobs::sweep;
 use crate::launch::launcher::{LaunchOptions, Launcher};
@@ -51,7 +53,8 @@ pub(crate) enum JobLaunchMode {
 
 /// [`prepare_job`] for `run`.
 pub(crate) fn prepare_run<'a>(args: &RunArgs, console: &'a Console) -> Result<(JobPlan, Launcher<'a>), Failure> {
-    let launch_mode = args.num.map_or(JobLaunchMode::Single, |Count(count)| JobLaunchMode::Ranks(count as usize));
+    let launch_mode =
+        args.rank_count().map_or(JobLaunchMode::Single, |Count(count)| JobLaunchMode::Ranks(count as usize));
     let work = match launch_mode {
         _ if !args.forwards.is_empty() => Work::JobWithForwardedPorts,
         JobLaunchMode::Single | JobLaunchMode::Ranks(1) if args.detach => Work::DetachedJob,
@@ -78,7 +81,21 @@ pub(crate) fn prepare_run<'a>(args: &RunArgs, console: &'a Console) -> Result<(J
     {
         plan.request.min_free_memory_mib = u32::try_from(bytes.div_ceil(1 << 20)).unwrap_or(u32::MAX);
     }
+    if args.mpi {
+        plan_mpi_job(&mut plan);
+    }
     Ok((plan, launcher))
+}
+
+/// Gives each host one slot per GPU, or else per CPU, and divides its CPUs among the slots.
+fn plan_mpi_job(plan: &mut JobPlan) {
+    let Resources { gpus, cpus, .. } = plan.request.resources;
+    let slots = if gpus > 0 { gpus.into() } else { cpus.max(1) };
+    plan.context.set_threads_per_rank((cpus / slots).max(1));
+    plan.spec.mpi = Some(MpiLayout { slots, hosts: Vec::new() });
+
+    // An MPI job has a shape of its own, because it cannot use hosts with an older peermon.
+    plan.request.shape = !plan.request.shape;
 }
 
 /// Call this first, because it may execute the program again to hide the values of `--env`.
@@ -129,12 +146,14 @@ pub(crate) fn prepare_job<'a>(
         sweep: None,
         program_files: Vec::new(),
         log_warning: None,
+        mpi: None,
         forbids_kerberos_copy: query.settings.files.ssh.keep_kerberos_ticket == Some(false),
     };
     let plan = JobPlan {
         spec,
         request: build_request(args, launch_mode, &query),
         context,
+        submitted_scripts: ScriptVersions::default(),
         export: args.export.or(query.settings.files.ssh.export).unwrap_or_default(),
         query: query.clone(),
         gpus_by_uuid: args.gpu_uuid,
@@ -156,13 +175,7 @@ pub(crate) fn prepare_job<'a>(
     if reuse.is_some() {
         login.config_cache = sweep::local_directory().ok().map(|path| ConfigCache(path.join("ssh-config")));
     }
-    // The demo's hosts are unknown to the name service.
-    if !demo::is_demo(&query.daemon)
-        && let Ok(store) = JobStore::open(&query.settings.environment)
-    {
-        let directory = store.path().with_file_name("known-names");
-        login.known_names = Some(KnownNames::open(directory.join(local_hostname().replace('/', "_"))));
-    }
+    login.known_names = open_known_names(&query);
 
     let Resources { gpus, cpus, .. } = plan.request.resources;
     let options = LaunchOptions {
@@ -178,6 +191,16 @@ pub(crate) fn prepare_job<'a>(
         ..LaunchOptions::default()
     };
     Ok((plan, Launcher::new(query, login, options, console)))
+}
+
+/// The last answers of the name service, on which jobs rely during an outage.
+pub(crate) fn open_known_names(query: &HostQuery) -> Option<KnownNames> {
+    // The demo's hosts are unknown to the name service.
+    if demo::is_demo(&query.daemon) {
+        return None;
+    }
+    let directory = JobStore::open(&query.settings.environment).ok()?.path().with_file_name("known-names");
+    Some(KnownNames::open(directory.join(local_hostname().replace('/', "_"))))
 }
 
 /// Each login needs three descriptors. If this fails, starting ssh reports the limit.

@@ -9,7 +9,7 @@ use nix::unistd::{AccessFlags, access};
 
 use super::to_strings;
 use crate::jobs::frames::JobSpec;
-use crate::launch::script_position;
+use crate::launch::command_line::{CommandLine, is_shell};
 use crate::model::parse::text::decode;
 use crate::os::fs::nfs;
 use crate::os::fs::text_file::TEXT_FILE_BYTES_MAX;
@@ -18,22 +18,40 @@ pub(crate) struct Script {
     command: Vec<String>,
     /// The script's position in `command`.
     index: usize,
-    path: PathBuf,
+    reader: Reader,
+    pub path: PathBuf,
     is_in_search_path: bool,
     pub text: String,
     /// Whether it has CRLF line ends, and a shell or the kernel will read them.
     pub has_harmful_crlf: bool,
 }
 
+/// What the command hands the script to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reader {
+    /// The script is the program.
+    Kernel,
+    Shell,
+    OtherInterpreter,
+}
+
 impl Script {
     pub fn find(spec: &JobSpec) -> Option<Self> {
         let command = to_strings(&spec.command);
-        let index = script_position::find(&command)?;
+        let line = CommandLine::parse(&spec.command)?;
+        let index = line.target_index()?;
+        let reader = match line.program {
+            _ if index == line.wrappers.len() => Reader::Kernel,
+            program if is_shell(program) => Reader::Shell,
+            _ => Reader::OtherInterpreter,
+        };
 
-        // Search `PATH` only if the script is the command itself and has no slash. Otherwise, or if that finds nothing,
-        // its path is relative to the job's directory.
-        let search_path = if index == 0 && !command[0].contains('/') { env::var_os("PATH") } else { None };
-        let resolve = |directory: PathBuf| Path::new(&spec.directory).join(directory).join(&spec.command[index]);
+        // Search `PATH` only if the script is the program and has no slash. Otherwise, or if that finds nothing, its
+        // path is relative to the job's directory.
+        let is_searched = reader == Reader::Kernel && !command[index].contains('/');
+        let search_path = if is_searched { env::var_os("PATH") } else { None };
+        let start = Path::new(&spec.directory).join(&line.directory);
+        let resolve = |directory: PathBuf| start.join(directory).join(&spec.command[index]);
         // An editor on another host may just have replaced the file.
         nfs::revalidate_parent(&resolve(PathBuf::new()));
         let found = search_path.iter().flat_map(env::split_paths).map(resolve).find(|path| path.is_file());
@@ -50,9 +68,9 @@ impl Script {
 
         // A carriage return breaks the `#!` line of a script that is run directly, and any script that a shell reads.
         // It does no harm in `python job.py`.
-        let needs_lf = index == 0 || command[..index].iter().any(|word| script_position::is_shell(word));
+        let needs_lf = reader != Reader::OtherInterpreter;
         let has_harmful_crlf = needs_lf && bytes.split(|byte| *byte == b'\n').next()?.ends_with(b"\r");
-        Some(Self { command, index, path, is_in_search_path, text: decode(&bytes), has_harmful_crlf })
+        Some(Self { command, index, reader, path, is_in_search_path, text: decode(&bytes), has_harmful_crlf })
     }
 
     pub fn name(&self) -> &str {
@@ -62,9 +80,8 @@ impl Script {
     /// Whether a shell reads it. That includes a script without `#!` that is run directly.
     pub fn is_shell_script(&self) -> bool {
         let interpreter_line = self.text.lines().next().and_then(|line| line.strip_prefix("#!"));
-        let has_shell_line = interpreter_line.map(|line| line.split_whitespace().any(script_position::is_shell));
-        self.command[..self.index].iter().any(|word| script_position::is_shell(word))
-            || has_shell_line.unwrap_or(self.index == 0)
+        let has_shell_line = interpreter_line.map(|line| line.split_whitespace().any(is_shell));
+        self.reader == Reader::Shell || has_shell_line.unwrap_or(self.reader == Reader::Kernel)
     }
 
     /// The job's command without the script's arguments.
@@ -81,11 +98,11 @@ impl Script {
         if changes_directory {
             command[self.index] = self.path.display().to_string();
         }
-        if self.index == 0 && access(&self.path, AccessFlags::X_OK).is_err() {
+        if self.reader == Reader::Kernel && access(&self.path, AccessFlags::X_OK).is_err() {
             let interpreter = self.text.lines().next().and_then(|line| line.strip_prefix("#!")).unwrap_or("bash");
-            command.splice(..0, interpreter.split_whitespace().map(str::to_owned));
-        } else if self.index == 0 && !self.is_in_search_path && !command[0].contains('/') {
-            command[0].insert_str(0, "./");
+            command.splice(self.index..self.index, interpreter.split_whitespace().map(str::to_owned));
+        } else if self.reader == Reader::Kernel && !self.is_in_search_path && !command[self.index].contains('/') {
+            command[self.index].insert_str(0, "./");
         }
         command
     }

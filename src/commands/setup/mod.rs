@@ -204,7 +204,7 @@ fn print_next_steps(
         console.print_failure(&failure);
     }
     if latest_table.as_ref().is_some_and(|table| table.isolated && is_loopback_only_host(table)) {
-        console.info("this host has only a loopback interface; it works alone, with no contact with any peer");
+        console.info("this host has no network address; it works alone, with no contact with any peer");
     }
 
     let address = local_address(latest_table.as_ref());

@@ -131,7 +131,7 @@ fn other_key_failure(seed: &HostAddress, settings: &DaemonSettings, daemon_pid: 
 }
 
 fn no_response_message(seeds: &[String], settings: &DaemonSettings) -> String {
-    let steps = daemon_commands::share_key(settings.scope, "that host", &seeds[0], "this one");
+    let steps = daemon_commands::share_key(settings.scope, None, "that host", &seeds[0], "this one");
     format!(
         "warning: no response yet from {}; the daemon will keep trying\nhint: check that its daemon is running and that \
          {}; if it has a different key, {steps}\n",

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 
 use crate::cli::args::{ChooseArgs, ClientArgs};
 use crate::commands::help;
-use crate::launch::ssh::alias::options::AliasOptions;
+use crate::launch::ssh::alias::options::{AliasOptions, InstallArgs};
 use crate::launch::ssh::gateway::GatewayOptions;
 use crate::launch::ssh::gateway::stanza::Gateway;
 use crate::model::HostName;
@@ -16,9 +16,9 @@ use crate::os::process::identity::ProcessIdentity;
 use crate::scheduler::placement::{Filter, HostPattern};
 
 const SSH_CONFIG_EXAMPLES: &[(&str, &str)] = &[
-    ("peermon ssh-config install && ssh lab", "Log in to the best host."),
+    ("peermon ssh-config install && ssh lab", "Log in to the best host, and keep it for later connections."),
     ("peermon ssh-config install --name bigmem -m", "Add an alias that chooses by available memory."),
-    ("peermon ssh-config install --sticky", "Keep the same host across connections."),
+    ("peermon ssh-config install --no-sticky", "Choose a host for each connection."),
     ("ssh -G lab | grep -i host", "Show the current choice without connecting."),
     ("peermon ssh-config remove", "Remove all aliases."),
 ];
@@ -50,7 +50,7 @@ pub struct SshConfigArgs {
 pub enum SshConfigAction {
     /// Add an alias to ~/.ssh/config
     #[command(after_long_help = help::format_examples(SSH_CONFIG_EXAMPLES))]
-    Install(Box<AliasOptions>),
+    Install(Box<InstallArgs>),
     /// Remove aliases
     Remove(RemoveArgs),
     /// Record unknown host keys and test a login to every host

@@ -16,7 +16,7 @@ pub fn run(action: &SshConfigAction, console: &Console) -> Result<Exit, Failure>
         SshConfigAction::Install(args) => {
             let exit = alias::install(args, console)?;
             if console.is_stderr_terminal() {
-                console.info(format_args!("installed the alias; try 'ssh {}'", args.name));
+                console.info(format_args!("installed the alias; try 'ssh {}'", args.alias.name));
             }
             Ok(exit)
         }

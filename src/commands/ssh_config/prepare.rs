@@ -17,7 +17,11 @@ use crate::cli::render::fold::fold_with_domains;
 use crate::cli::{demo, reminder};
 use crate::client::HostTable;
 use crate::commands::mpigen::names::share_host_keys;
+use crate::commands::run::prepare::open_known_names;
+use crate::config::export::Export;
+use crate::jobs::caller::trust::{Distrust, DistrustCause};
 use crate::jobs::detached;
+use crate::launch::launcher::{LaunchOptions, Launcher};
 use crate::launch::local::{LocalHost, Work};
 use crate::launch::ssh::alias::failure_from_write_error;
 use crate::launch::ssh::command::{LoginSettings, SshCommand};
@@ -25,7 +29,7 @@ use crate::launch::ssh::effective::{EffectiveConfig, split_paths};
 use crate::launch::ssh::login_error::{LoginError, TOO_MANY_KEYS_HINT, TOO_MANY_KEYS_MESSAGE};
 use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::refusals;
-use crate::launch::ssh::route::Route;
+use crate::launch::ssh::route::{NameStatus, Route};
 use crate::launch::ssh::unattended::{COMMAND_IGNORED, HostKey, LoginOutcome, SshAgentState, try_login};
 use crate::model::HostView;
 use crate::os::shell;
@@ -67,9 +71,10 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
     let login =
         LoginSettings::new(&query.settings, SshOptions { login, options, jump, config, ..SshOptions::default() });
     let agent = SshAgentState::detect();
+    let are_names_listed = query.settings.files.ssh.names.is_some();
     let check_logins = |hosts: Vec<_>| {
         let outcomes = parallel::map(&hosts, CONCURRENT_LOGINS_MAX, (console, "logging in"), |host: &&HostView| {
-            check_login(&login, host, agent).unwrap_or_else(|error| LoginCheckResult::OtherFailure {
+            check_login(&login, host, agent, are_names_listed).unwrap_or_else(|error| LoginCheckResult::OtherFailure {
                 cause: format!("cannot try the login ({error})"),
                 fix: format!("check that 'ssh {} true' works", host.name),
             })
@@ -129,7 +134,53 @@ pub(super) fn run(args: &PrepareArgs, console: &Console) -> Result<Exit, Failure
         let needs_logins = local.id_if_ssh_is_optional().is_none() || table.hosts.len() > 1;
         reboot::offer_crontab_line(needs_logins, !yes, console)?;
     }
-    report
+
+    let hosts: Vec<&HostView> = results.iter().map(|(host, _)| *host).collect();
+    match (report, check_trust(&hosts, &table, &query, &login, console)) {
+        (report, Ok(())) => report,
+        (Ok(_), Err(distrust)) => Err(distrust),
+        (Err(failure), Err(distrust)) => {
+            console.print_failure(&distrust);
+            Err(failure)
+        }
+    }
+}
+
+/// Fails if jobs would skip any of the `hosts`, because they must not send it the user's environment.
+fn check_trust(
+    hosts: &[&HostView],
+    table: &HostTable,
+    query: &HostQuery,
+    login: &LoginSettings,
+    console: &Console,
+) -> Result<(), Failure> {
+    if query.settings.files.ssh.export.unwrap_or_default() != Export::Auto {
+        return Ok(());
+    }
+
+    let mut login = login.clone();
+    login.known_names = open_known_names(query);
+    // Otherwise the launcher would report for each host that it has turned these off.
+    login.options.options.extend(["ForwardAgent=no", "ForwardX11=no"].map(Into::into));
+    let reasons = parallel::map(hosts, CONCURRENT_LOGINS_MAX, (console, "checking names"), |host: &&HostView| {
+        let options = LaunchOptions { work: Work::Job, needs_trusted_name: true, ..LaunchOptions::default() };
+        let launcher = Launcher::new(query.clone(), login.clone(), options, console);
+        launcher.identify_local_host(table);
+        let distrust = Distrust::of_login(&mut launcher.connection_for_check(host, false).ssh?, query)?;
+        let concerns_name = matches!(distrust.cause, DistrustCause::UnverifiedName | DistrustCause::UnansweredLookup);
+        concerns_name.then_some(distrust.reason)
+    });
+
+    let Some(reason) = reasons.iter().flatten().next() else { return Ok(()) };
+    let untrusted = hosts.iter().zip(&reasons).filter(|(_, reason)| reason.is_some());
+    let names = fold_with_domains(untrusted.map(|(host, _)| host.name.as_str()));
+    let exit = if reasons.iter().all(Option::is_some) { Exit::Failed } else { Exit::Partial };
+    let message = format!("jobs will skip {names} as untrusted: {reason}");
+    Err(Failure::new(
+        exit,
+        message,
+        "list all hosts that you trust with your environment in [ssh] names of peermon.toml",
+    ))
 }
 
 /// The running hosts that a job could get now or later, by name.
@@ -163,8 +214,14 @@ fn select_hosts<'t>(query: &HostQuery, table: &'t HostTable, console: &Console) 
 
 /// Tries an unattended login, and explains a failure. A forwarded agent is used only if the login is denied without it,
 /// because jobs that start after the user disconnects will not have it.
-fn check_login(login: &LoginSettings, host: &HostView, agent: SshAgentState) -> io::Result<LoginCheckResult> {
-    let ssh = SshCommand::for_route(login, &Route::resolve(login, host));
+fn check_login(
+    login: &LoginSettings,
+    host: &HostView,
+    agent: SshAgentState,
+    are_names_listed: bool,
+) -> io::Result<LoginCheckResult> {
+    let route = Route::resolve(login, host);
+    let ssh = SshCommand::for_route(login, &route);
     let is_agent_forwarded = agent == SshAgentState::Forwarded;
     // The flag says whether ssh may use the agent.
     let LoginOutcome::Failed(mut messages) = try_login(&ssh, !is_agent_forwarded)? else {
@@ -182,6 +239,20 @@ fn check_login(login: &LoginSettings, host: &HostView, agent: SshAgentState) -> 
     let name = &host.name;
     let hint = error.hint(name.as_str(), false);
     let (cause, fix) = match error {
+        // The key will vouch for the name, so it comes from where the name resolves. A member could otherwise take another
+        // host's name, and have its own key recorded.
+        LoginError::UnknownHostKey if route.name_status == NameStatus::Mismatched && !are_names_listed => {
+            match HostKey::fetch(&ssh.with_options(&[("HostName", name.to_string())]))? {
+                Some(key) => return Ok(LoginCheckResult::UnknownKey(key)),
+                None => (
+                    format!(
+                        "its name does not resolve to {}, and cannot be reached to fetch the host key",
+                        host.address
+                    ),
+                    "if that address is right, list your hosts in [ssh] names of peermon.toml".to_owned(),
+                ),
+            }
+        }
         LoginError::UnknownHostKey => match HostKey::fetch(&ssh)? {
             Some(key) => return Ok(LoginCheckResult::UnknownKey(key)),
             None => (

@@ -41,6 +41,7 @@ fn run_pool(args: &WorkersArgs, console: &'static Console) -> Result<i32, Failur
     }
 
     plan.spec.nice = nice;
+    plan.note_submitted_scripts();
     plan.needs_unbuffered_output = if json { console.is_stderr_terminal() } else { console.is_terminal() };
 
     let mut gpu_requester =

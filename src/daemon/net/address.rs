@@ -72,6 +72,8 @@ pub(crate) struct AddressTracker {
     seeds: ResolvedSeeds,
     /// Whether to advertise a network address even if all peers are on loopback.
     may_leave_loopback: bool,
+    /// Whether the history knows no other host.
+    has_never_had_peers: bool,
     identity: Identity,
     state: AdvertisingState,
     /// The address family that was abandoned for lack of replies.
@@ -142,6 +144,7 @@ impl AddressTracker {
             allowed_networks,
             seeds,
             may_leave_loopback,
+            has_never_had_peers: false,
             identity,
             state,
             unresponsive_ip_family: None,
@@ -176,9 +179,16 @@ impl AddressTracker {
     /// From now on, scans only after changes. `file_limit` is the limit on open files.
     pub fn watch_interface_changes(&mut self, file_limit: u64) {
         // A configured address is never scanned again once it is advertised.
-        if !matches!(self.preference, AddressPreference::Address(_)) {
+        if !matches!(self.preference, AddressPreference::Address(_)) || self.no_address_reason().is_some() {
             self.scan_throttle = InterfaceScanThrottle::with_change_monitor(file_limit);
         }
+    }
+
+    /// Lets a daemon without seeds serve its own host on loopback while it waits for an address. One that has had peers
+    /// must not, or jobs that resume at boot would all start here.
+    pub fn serve_alone_while_waiting(&mut self) {
+        self.has_never_had_peers = true;
+        self.identity.endpoint.address = self.placeholder_address(Duration::ZERO);
     }
 
     /// This host's identity. Its address is a placeholder until one is advertised.
@@ -317,7 +327,7 @@ impl AddressTracker {
 
         let chosen_addresses = match self.choose_addresses(&activity.known_peers) {
             Ok(chosen_addresses) => chosen_addresses,
-            Err(error) => return self.handle_missing_address(uptime, error),
+            Err(error) => return self.handle_missing_address(now, uptime, error),
         };
         self.is_address_lost = false;
         let identity = self.identity_with_addresses(chosen_addresses).ok()?;
@@ -371,8 +381,13 @@ impl AddressTracker {
     }
 
     /// Handles a scan that found no address. The old one is kept, because a cable or lease often comes back.
-    fn handle_missing_address(&mut self, uptime: Duration, error: AdvertiseError) -> Option<Identity> {
+    fn handle_missing_address(&mut self, now: Timestamp, uptime: Duration, error: AdvertiseError) -> Option<Identity> {
         self.unconfirmed_identity = None;
+        // Until then, the placeholder can change without an event.
+        if uptime >= SEED_RESOLVE_TIMEOUT {
+            self.scan_throttle.record_unchanged_scan(now);
+        }
+
         match &mut self.state {
             AdvertisingState::WaitingForAddress(previous_error) => *previous_error = error,
             AdvertisingState::AdvertisedSince(_) => {
@@ -391,7 +406,8 @@ impl AddressTracker {
 
     /// The address shown to local clients while none is advertised.
     fn placeholder_address(&self, uptime: Duration) -> IpAddr {
-        if addresses::has_only_loopback() {
+        let has_seeds = self.seeds.has_unresolved_names || !self.seeds.addresses.is_empty();
+        if (self.has_never_had_peers && !has_seeds) || addresses::has_only_loopback() {
             return Ipv4Addr::LOCALHOST.into();
         }
         match addresses::sole_usable_address() {

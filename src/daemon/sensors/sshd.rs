@@ -1,7 +1,7 @@
 //! The default sshd check: warns if sshd is expected on this host but does not listen at the advertised address.
 //!
-//! sshd is expected once it has been seen, or once the daemon has had a peer on another machine while this host had no
-//! ssh server at all.
+//! sshd is expected once it has been seen. If it never was, it is missing once the daemon has had a peer on another
+//! machine, unless something listens on an ssh port.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use tracing::{info, warn};
 
+use crate::facts::OTHER_SSH_SERVER_HINT;
 use crate::model::Timestamp;
 use crate::os::fs::atomic_file;
-use crate::sensors::{SshListeners, SshServer, SshdReading};
+use crate::sensors::SshdReading;
 
 /// How long sshd must be missing. With readings at 0, 5 and 10 s, the third fails the check. A restart is much quicker.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(8);
@@ -30,6 +31,7 @@ pub(crate) struct SshdCheck {
     grace_period_end: Option<Timestamp>,
     missing_since: Option<Timestamp>,
     has_logged_error: bool,
+    has_logged_failure: bool,
 }
 
 impl SshdCheck {
@@ -43,6 +45,7 @@ impl SshdCheck {
             grace_period_end,
             missing_since: None,
             has_logged_error: false,
+            has_logged_failure: false,
         }
     }
 
@@ -58,35 +61,34 @@ impl SshdCheck {
             }
         };
 
-        // A server that was never installed is not about to start, so there is nothing to wait for.
-        let is_uninstalled = reading.listeners.as_ref().is_ok_and(|found| found.server == SshServer::NotInstalled);
-        if is_missing && is_uninstalled && !self.has_seen_sshd {
-            return true;
-        }
-
-        // Otherwise a missing listener counts only if sshd has had time to start. Any other result, including an
-        // error, restarts the confirmation time.
+        // A missing listener counts only if sshd has had time to start. Any other result, including an error, restarts
+        // the confirmation time.
         if is_missing && self.grace_period_end.is_none_or(|end| reading.read_at >= end) {
-            return reading.read_at.since(*self.missing_since.get_or_insert(reading.read_at)) >= CONFIRMATION_TIME;
+            let is_confirmed =
+                reading.read_at.since(*self.missing_since.get_or_insert(reading.read_at)) >= CONFIRMATION_TIME;
+            if is_confirmed && !std::mem::replace(&mut self.has_logged_failure, true) {
+                warn!("sshd is down, so this host ranks last; {OTHER_SSH_SERVER_HINT}");
+            }
+            return is_confirmed;
         }
         self.missing_since = None;
         false
     }
 
     /// Whether sshd is expected, but does not listen at `address`.
-    fn is_missing(&mut self, listeners: &SshListeners, address: IpAddr, has_remote_peer: impl Fn() -> bool) -> bool {
-        let is_reachable = listeners.addresses.iter().any(|listener| {
+    fn is_missing(&mut self, listeners: &[IpAddr], address: IpAddr, has_remote_peer: impl Fn() -> bool) -> bool {
+        let is_reachable = listeners.iter().any(|listener| {
             *listener == address || (listener.is_unspecified() && listener.is_ipv4() == address.is_ipv4())
         });
         // An sshd that serves only the other address family still shows that this host is meant to accept logins.
-        if is_reachable || listeners.addresses.iter().any(IpAddr::is_unspecified) {
+        if is_reachable || listeners.iter().any(IpAddr::is_unspecified) {
             self.record_sshd_seen();
         }
 
         if self.has_seen_sshd {
             return !is_reachable;
         }
-        if listeners.server == SshServer::MayListen {
+        if !listeners.is_empty() {
             return false;
         }
         self.has_had_remote_peer = self.has_had_remote_peer || has_remote_peer();
@@ -119,17 +121,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_installed_server_gets_time_to_start() {
-        let now = Timestamp::from_micros(0);
+    fn sshd_gets_time_to_start() {
+        let start = Timestamp::from_micros(0);
         let directory = tempfile::tempdir().unwrap();
-        let fails_at_once = |server, has_remote_peer| {
-            let reading = SshdReading { read_at: now, listeners: Ok(SshListeners { addresses: Vec::new(), server }) };
-            let mut check = SshdCheck::new(now, directory.path().join("marker"));
-            check.is_failing(&reading, Ipv4Addr::new(192, 0, 2, 1).into(), || has_remote_peer)
+        let first_failing_second = |has_remote_peer| {
+            let mut check = SshdCheck::new(start, directory.path().join("marker"));
+            (0..60).find(|second| {
+                let reading =
+                    SshdReading { read_at: start.after(Duration::from_secs(*second)), listeners: Ok(Vec::new()) };
+                check.is_failing(&reading, Ipv4Addr::new(192, 0, 2, 1).into(), || has_remote_peer)
+            })
         };
 
-        assert!(fails_at_once(SshServer::NotInstalled, true));
-        assert!(!fails_at_once(SshServer::NotInstalled, false));
-        assert!(!fails_at_once(SshServer::NotListening, true));
+        assert_eq!(first_failing_second(true), Some(16));
+        assert_eq!(first_failing_second(false), None);
     }
 }

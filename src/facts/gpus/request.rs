@@ -52,6 +52,17 @@ pub enum GpuRequestError {
     Syntax(String),
 }
 
+impl GpuRequest {
+    /// Like [`str::parse`], but also accepts a count of `0`.
+    pub(crate) fn parse_allowing_zero(text: &str) -> Result<Self, GpuRequestError> {
+        if text.trim() == "0" {
+            Ok(Self { count: 0, kind: GpuKind::Any, includes_busy_gpus: false })
+        } else {
+            text.parse()
+        }
+    }
+}
+
 impl FromStr for GpuRequest {
     type Err = GpuRequestError;
 

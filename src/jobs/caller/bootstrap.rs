@@ -13,11 +13,14 @@ use crate::launch::ssh::handover::peermon_executable;
 use crate::launch::ssh::remote_shell;
 use crate::os::process::privileges;
 
-/// What `peermon hold protocol` prints. Callers may look for either line.
-pub(crate) const PROTOCOL_PROBE_REPLY: &str = "peermon-hold-1.\npeermon-hold-2.\n";
+/// What `peermon hold protocol` prints. A caller looks for one of these lines.
+pub(crate) const PROTOCOL_PROBE_REPLY: &str = "peermon-hold-2.\npeermon-hold-3.\n";
 
-/// The line that this caller requires. A supervisor that lacks it might start a job without waiting for `Start`.
+/// The line that most jobs require. A supervisor that lacks it might start a job without waiting for `Start`.
 const REQUIRED_PROTOCOL: &str = "peermon-hold-2.";
+
+/// The line that an MPI job requires. A supervisor that lacks it would run the user's command on every host.
+const MPI_PROTOCOL: &str = "peermon-hold-3.";
 
 /// The line printed in place of the supervisor's greeting if no suitable program was found.
 pub(super) const PEERMON_NOT_FOUND_MARKER: &str = "peermon-not-found";
@@ -40,6 +43,7 @@ pub(crate) fn reserved_gpu_shell_command(
     let warning = "smarterSSH: warning: found no current peermon on $(uname -n); the GPUs are reserved only briefly";
     build_remote_launch_script(
         ticket.daemon.shared_network_owner(),
+        REQUIRED_PROTOCOL,
         "",
         r#"shell -- "$(printf %b "$1")" "$(printf %b "$2")" "$(printf %b "$3")""#,
         &format!(r#"echo "{warning}" >&2; eval "$(printf %b "$3")""#),
@@ -52,7 +56,8 @@ pub(crate) fn supervisor_command(spec: &JobSpec) -> String {
     let command_prefix = if spec.nice == 0 { String::new() } else { format!("nice -n {} ", spec.nice) };
     let action = supervisor_step(spec);
     let fallback_script = format!("echo {PEERMON_NOT_FOUND_MARKER}");
-    build_remote_launch_script(spec.shared_network_owner(), &command_prefix, action, &fallback_script, &[])
+    let protocol = if spec.mpi.is_some() { MPI_PROTOCOL } else { REQUIRED_PROTOCOL };
+    build_remote_launch_script(spec.shared_network_owner(), protocol, &command_prefix, action, &fallback_script, &[])
 }
 
 /// The step of `peermon hold` that runs the job.
@@ -62,7 +67,7 @@ pub(super) fn supervisor_step(spec: &JobSpec) -> &'static str {
 
 /// Starts `peermon hold job`. It prints nothing if no suitable program is found.
 pub(crate) fn job_control_command(shared_network_owner: Option<&str>) -> String {
-    build_remote_launch_script(shared_network_owner, "", "job", "exit 0", &[])
+    build_remote_launch_script(shared_network_owner, REQUIRED_PROTOCOL, "", "job", "exit 0", &[])
 }
 
 /// The `stat` format and the expected output that identify user `uid` on another host, where that id may be someone else's.
@@ -72,12 +77,13 @@ fn stat_owner_check(uid: u32) -> (&'static str, String) {
     privileges::name_of_user(uid).filter(is_shell_safe).map_or_else(|| ("%u", uid.to_string()), |name| ("%U", name))
 }
 
-/// Builds a script that executes `peermon hold ACTION` with the first executable that reports [`REQUIRED_PROTOCOL`].
+/// Builds a script that executes `peermon hold ACTION` with the first executable that reports `protocol`.
 ///
 /// The caller's own path is used only if the file has the same owner on both hosts, because anyone could create it in
 /// `/tmp`.
 fn build_remote_launch_script(
     shared_network_owner: Option<&str>,
+    protocol: &str,
     command_prefix: &str,
     action: &str,
     fallback_script: &str,
@@ -93,7 +99,7 @@ fn build_remote_launch_script(
     // - Attempt the usual locations, and then the caller's own path, which is `$0`.
     // - Run `fallback_script`.
     let exec_if_compatible_script = format!(
-        r#"case $("$peermon" hold protocol </dev/null 2>&1) in (*{REQUIRED_PROTOCOL}*) exec {command_prefix}"$peermon" hold {action};; esac"#
+        r#"case $("$peermon" hold protocol </dev/null 2>&1) in (*{protocol}*) exec {command_prefix}"$peermon" hold {action};; esac"#
     );
     let executable_search_script = remote_shell::script_trying_each_executable(r#"attempt "$@""#);
     let (read_owner_script, skip) = if shared_network_owner.is_some() {
@@ -123,7 +129,7 @@ mod tests {
         let (_, owner) = stat_owner_check(fs::metadata(&executable).unwrap().uid());
         // `echo` stands in for peermon, so it reports the version "protocol".
         let quoted_path = format!("'{}'", remote_shell::escape_for_printf(executable.as_os_str().as_bytes()));
-        let line = build_remote_launch_script(None, "", "job", "echo skipped", &[])
+        let line = build_remote_launch_script(None, REQUIRED_PROTOCOL, "", "job", "echo skipped", &[])
             .replace(REQUIRED_PROTOCOL, "protocol")
             .replace(&quoted_path, "/bin/echo");
 

@@ -13,6 +13,7 @@ use nix::sys::stat::{Mode, umask};
 
 use crate::cli::exit::{Exit, Failure};
 use crate::jobs::frames::ProcessSettings;
+use crate::jobs::mpi;
 use crate::launch::gpu_env::is_gpu_selector;
 use crate::os::process::background::{JOB_ID_VAR, JOB_MARKER_VAR};
 use crate::os::process::context::ProcessContext;
@@ -165,7 +166,9 @@ impl CallerEnvironment {
         // A thread count that equals the enclosing job's `--cpus` is taken to be peermon's, and is not passed on.
         let enclosing_job_cpus = env::var_os(CPUS_VAR);
         let is_set_by_enclosing_job = |name: &OsStr, value: &OsString| {
-            enclosing_job_cpus.as_ref() == Some(value) && THREAD_COUNT_VARS.iter().any(|(known, _)| name == *known)
+            let is_thread_count = THREAD_COUNT_VARS.iter().any(|(known, _)| name == *known);
+            is_thread_count && enclosing_job_cpus.as_ref() == Some(value)
+                || mpi::variables::is_from_enclosing_job(name, value)
         };
         let inherited_vars = env::vars_os()
             .filter(|(name, value)| {
@@ -201,25 +204,40 @@ impl CallerEnvironment {
             EnvInheritance::All => true,
         });
 
-        let mut variables = if cpus > 0 { self.thread_count_variables(cpus) } else { Vec::new() };
+        let mut variables = Vec::new();
+        if cpus > 0 {
+            variables = self.thread_count_variables(cpus);
+            variables.push((CPUS_VAR.into(), cpus.to_string().into()));
+        }
         variables.extend(inherited_vars.chain(&self.requested).cloned());
         variables
     }
 
-    /// Limits each library to `cpus` threads, unless the user has chosen its number.
-    fn thread_count_variables(&self, cpus: u16) -> Vec<(OsString, OsString)> {
-        let caller_env_value = |name: &str| {
-            let mut variables = self.inherited_vars.iter().chain(&self.requested);
-            variables.rfind(|(key, _)| key == name).map(|(_, value)| value.clone())
-        };
-        let is_omp_num_threads_set = caller_env_value(THREAD_COUNT_VARS[0].0).is_some();
+    /// Limits each library to this many threads, unless the user has chosen its number.
+    fn thread_count_variables(&self, threads: u16) -> Vec<(OsString, OsString)> {
+        let is_omp_num_threads_set = self.value(THREAD_COUNT_VARS[0].0.as_ref()).is_some();
 
         let counts = THREAD_COUNT_VARS.into_iter().filter_map(|(name, falls_back_to_openmp)| {
             let follows_openmp = falls_back_to_openmp && is_omp_num_threads_set;
-            let default = || if follows_openmp { None } else { Some(cpus.to_string().into()) };
-            Some((name.into(), caller_env_value(name).or_else(default)?))
+            let default = || if follows_openmp { None } else { Some(threads.to_string().into()) };
+            Some((name.into(), self.value(name.as_ref()).cloned().or_else(default)?))
         });
-        counts.chain([(CPUS_VAR.into(), cpus.to_string().into())]).collect()
+        counts.collect()
+    }
+
+    /// The value that the user has exported or given with `--env`.
+    fn value(&self, name: &OsStr) -> Option<&OsString> {
+        self.inherited_vars.iter().chain(&self.requested).rfind(|(key, _)| key == name).map(|(_, value)| value)
+    }
+
+    /// Replaces the default thread counts of an MPI job, whose ranks share each host's CPUs.
+    pub fn set_threads_per_rank(&mut self, threads: u16) {
+        let counts = self.thread_count_variables(threads).into_iter();
+        let (chosen, defaults): (Vec<_>, Vec<_>) = counts.partition(|(name, _)| self.value(name).is_some());
+
+        // As with `--cpus`, the user's own counts also reach a job with a minimal environment.
+        self.requested.extend(chosen);
+        self.requested.extend(mpi::variables::with_copies(defaults));
     }
 
     /// Stops conda and mamba, which a shell's startup files initialise, from replacing the active environment with `base`.

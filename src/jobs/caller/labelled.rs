@@ -27,11 +27,12 @@ pub(crate) struct LabelledOutput {
 
 impl LabelledOutput {
     pub fn new(host: &HostName, all_to_stderr: bool) -> Self {
-        let new_writer = |to_stderr| {
+        let new_writer = |destination| {
             let lines = LineBuffer { label: format!("{host}: "), ..LineBuffer::default() };
-            Writer { lines: Arc::new(Mutex::new(lines)), to_stderr }
+            Writer { lines: Arc::new(Mutex::new(lines)), destination }
         };
-        Self { output: new_writer(all_to_stderr), stderr_writer: new_writer(true) }
+        let output = if all_to_stderr { UnlabelledWriter::Stderr } else { UnlabelledWriter::Stdout };
+        Self { output: new_writer(output), stderr_writer: new_writer(UnlabelledWriter::Stderr) }
     }
 
     /// Streams for the job, with this process's input or none.
@@ -46,7 +47,7 @@ impl LabelledOutput {
     pub fn finish(&self) -> io::Result<()> {
         [&self.output, &self.stderr_writer].into_iter().try_for_each(|writer| {
             // If the lock is taken, the job was given up while its output was blocked.
-            writer.lines.try_lock().map_or(Ok(()), |mut lines| writer.send(&lines.finish()))
+            writer.lines.try_lock().map_or(Ok(()), |mut lines| writer.destination.send(&lines.finish()))
         })
     }
 
@@ -56,14 +57,15 @@ impl LabelledOutput {
     }
 }
 
-#[derive(Clone)]
-struct Writer {
-    lines: Arc<Mutex<LineBuffer>>,
-    to_stderr: bool,
+/// One of this process's output streams, or the job's log if it has one.
+#[derive(Clone, Copy)]
+pub(super) enum UnlabelledWriter {
+    Stdout,
+    Stderr,
 }
 
-impl Writer {
-    fn send(&self, bytes: &[u8]) -> io::Result<()> {
+impl UnlabelledWriter {
+    fn send(self, bytes: &[u8]) -> io::Result<()> {
         if bytes.is_empty() {
             return Ok(());
         }
@@ -75,18 +77,33 @@ impl Writer {
             return Ok(());
         }
 
-        if self.to_stderr {
-            write_flushed(Blocking(io::stderr().lock()), bytes)
-        } else {
-            write_flushed(Blocking(io::stdout().lock()), bytes)
+        match self {
+            Self::Stdout => write_flushed(Blocking(io::stdout().lock()), bytes),
+            Self::Stderr => write_flushed(Blocking(io::stderr().lock()), bytes),
         }
     }
+}
+
+impl Write for UnlabelledWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.send(bytes).map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[derive(Clone)]
+struct Writer {
+    lines: Arc<Mutex<LineBuffer>>,
+    destination: UnlabelledWriter,
 }
 
 impl Write for Writer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let mut lines = self.lines.lock().expect("a panic ends the process");
-        self.send(&lines.push(bytes)).map(|()| bytes.len())
+        self.destination.send(&lines.push(bytes)).map(|()| bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {

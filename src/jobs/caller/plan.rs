@@ -23,7 +23,7 @@ use crate::config::export::Export;
 use crate::facts::Gpus;
 use crate::jobs::find_daemon::DaemonLocator;
 use crate::jobs::frames::{Detachment, JobRole, JobSpec};
-use crate::jobs::program_files;
+use crate::jobs::program_files::{self, ScriptVersions};
 use crate::jobs::ticket::{ReservationTicket, held_job_from_request};
 use crate::launch::gpu_env::SelectedGpus;
 use crate::launch::launcher::LoginAccount;
@@ -38,6 +38,8 @@ pub(crate) struct JobPlan {
     /// What the job asks for on each host.
     pub request: JobRequest,
     pub context: CallerEnvironment,
+    /// A host may have these versions of the scripts, as well as the current ones.
+    pub submitted_scripts: ScriptVersions,
     pub export: Export,
     /// The way to the local daemon.
     pub query: HostQuery,
@@ -75,6 +77,11 @@ pub(crate) struct PlacedJob {
 }
 
 impl JobPlan {
+    /// Call this once the command and directory are final, and before the job waits.
+    pub fn note_submitted_scripts(&mut self) {
+        self.submitted_scripts = ScriptVersions::read(&self.spec);
+    }
+
     /// Prints a warning that applies to all jobs of a sweep, unless an earlier one has.
     pub fn warn_once(&self, warning: impl fmt::Display) {
         if !self.is_repeated(&warning.to_string()) {
@@ -120,8 +127,7 @@ impl JobPlan {
     ) -> PlacedJob {
         let is_worker = matches!(role, JobRole::Worker { .. });
         let distrust = match (self.export, &mut ssh) {
-            (Export::Auto, Some(ssh)) if is_worker => Distrust::of_login(ssh),
-            (Export::Auto, Some(ssh)) => Distrust::despite_host_check(ssh, &self.query),
+            (Export::Auto, Some(ssh)) => Distrust::of_login(ssh, &self.query),
             _ => None,
         };
         let env_inheritance = match (self.export, &distrust) {
@@ -170,7 +176,7 @@ impl JobPlan {
         // Over ssh, describe the command's files, so that the target can compare its copies. A local foreground job on
         // one host is never declared lost, because its silence only means that one side is suspended.
         if matches!(transport, Transport::Ssh(_)) {
-            spec.program_files = program_files::describe(&spec);
+            spec.program_files = program_files::describe(&spec, &self.submitted_scripts);
         } else if self.request.hosts == 1 && spec.detachment.is_none() {
             spec.lost_after = NEVER_LOST;
         }

@@ -3,23 +3,27 @@
 //! Each host's supervisor first takes over its GPUs, enters the directory and reports that it is ready. Rank 0 also
 //! offers a free port, on which the ranks meet. No command starts until all are ready, and the first failure stops all
 //! ranks.
+//!
+//! An MPI job starts in the same way, but its command runs only as rank 0, and the job ends with that command.
 
 use std::sync::Arc;
 use std::{io, thread};
 
-use crossbeam::channel::{self, Receiver, Sender};
+use crossbeam::channel::{self, Receiver};
 use nix::sys::signal::Signal;
 
 use super::foreground::{self, Attempt, LaunchObserver};
 use super::labelled::LabelledOutput;
 use super::liveness::HostMonitor;
-use super::plan::{JobPlan, PlacedJob};
+use super::mpi_links::MpiLinks;
+use super::plan::JobPlan;
 use super::remote::{JobHandle, JobOutcome};
 use super::signals::SignalRelay;
 use super::status::describe_signal;
 use super::streams::Streams;
 use crate::cli::console::Console;
 use crate::jobs::frames::{JobEnd, JobRole};
+use crate::jobs::mpi::MpiHost;
 use crate::jobs::records::HostProcess;
 use crate::jobs::rendezvous;
 use crate::launch::reserve::attempts::Connection;
@@ -30,6 +34,14 @@ enum Event {
     Ready(Option<u16>, Option<HostProcess>),
     Finished(usize, JobOutcome),
     Signal(Signal),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum JobKind {
+    /// Every host runs the command.
+    Copies,
+    /// Only the first host does.
+    Mpi,
 }
 
 /// Waits for all copies. `gpus` is the number on each host.
@@ -43,53 +55,55 @@ pub(super) fn run(
 ) -> io::Result<Attempt> {
     let hosts: Vec<HostView> = connections.iter().map(|connection| connection.host.clone()).collect();
     let (sender, events) = channel::unbounded();
-    let mut jobs = Vec::new();
+    let mut jobs: Vec<JobHandle> = Vec::new();
     let signal_sender = sender.clone();
     signals.forward_to(move |signal| signal_sender.send(Event::Signal(signal)).is_ok());
 
+    let mpi_links = plan.spec.mpi.is_some().then(|| MpiLinks::new(hosts.len()));
     for (rank, connection) in connections.into_iter().enumerate() {
         let mut placed =
             plan.assign_to_host(connection, JobRole::Rank { address: hosts[rank].address, is_first: rank == 0 });
         placed.spec.variables.splice(..0, rendezvous::variables(&hosts, rank, gpus));
-        jobs.push(start_rank(
-            rank,
-            placed,
-            hosts.len() > 1,
-            sender.clone(),
-            Arc::clone(monitor),
-            plan.console.clone(),
-        )?);
+        if let Some(layout) = &mut placed.spec.mpi {
+            layout.hosts =
+                hosts.iter().map(|host| MpiHost { name: host.name.clone(), address: host.address }).collect();
+        }
+
+        let output = LabelledOutput::new(&placed.host.name, false);
+        let streams = match &mpi_links {
+            Some(_) if rank == 0 => MpiLinks::first_host_streams(),
+            Some(links) => links.helper_streams(rank, jobs[0].clone())?,
+            None if hosts.len() > 1 => output.streams(rank == 0),
+            None => Streams::inherited(),
+        };
+        let job = placed.start(streams)?;
+        jobs.push(job.handle());
+
+        let events = sender.clone();
+        let monitor = Arc::clone(monitor);
+        let console = plan.console.clone();
+        // Only the first host may start commands on the others.
+        let mpi_links = if rank == 0 { mpi_links.clone() } else { None };
+        thread::spawn(move || {
+            let outcome =
+                foreground::wait_for_job(job, &placed, &monitor, &console, mpi_links.as_ref(), |port, owner| {
+                    let _ = events.send(Event::Ready(port, owner));
+                });
+            let outcome = output.finish().map_or_else(JobOutcome::StreamFailed, |()| outcome);
+            let _ = events.send(Event::Finished(rank, outcome));
+        });
     }
 
-    let (outcomes, is_committed) = supervise_ranks(&jobs, &hosts, &events, observer, &plan.console);
+    let kind = if mpi_links.is_some() { JobKind::Mpi } else { JobKind::Copies };
+    let (outcomes, is_committed) = supervise_ranks(kind, &jobs, &hosts, &events, observer, &plan.console);
     let outcomes = outcomes.into_iter().map(|(rank, outcome)| (hosts[rank].clone(), outcome)).collect();
     Ok(Attempt { outcomes, is_committed })
-}
-
-fn start_rank(
-    rank: usize,
-    placed: PlacedJob,
-    should_label_output: bool,
-    events: Sender<Event>,
-    monitor: Arc<HostMonitor>,
-    console: Console,
-) -> io::Result<JobHandle> {
-    let output = LabelledOutput::new(&placed.host.name, false);
-    let job = placed.start(if should_label_output { output.streams(rank == 0) } else { Streams::inherited() })?;
-    let handle = job.handle();
-
-    thread::spawn(move || {
-        let outcome = foreground::wait_for_job(job, &placed, &monitor, &console, |port, owner| {
-            let _ = events.send(Event::Ready(port, owner));
-        });
-        let _ = events.send(Event::Finished(rank, output.finish().map_or_else(JobOutcome::StreamFailed, |()| outcome)));
-    });
-    Ok(handle)
 }
 
 /// Starts the ranks once all are ready, and waits for their end. Returns the failures in order, or rank 0's success if
 /// none failed. The flag says whether the ranks were told to start.
 fn supervise_ranks(
+    kind: JobKind,
     jobs: &[JobHandle],
     hosts: &[HostView],
     events: &Receiver<Event>,
@@ -130,12 +144,24 @@ fn supervise_ranks(
                     failures.insert(0, (0, JobOutcome::Cancelled(signal)));
                 }
             }
+            Event::Finished(0, JobOutcome::Ended(JobEnd::Exited(0))) if kind == JobKind::Mpi => {
+                running_rank_count -= 1;
+                is_stopping = true;
+                stop_all_ranks(Signal::SIGTERM);
+            }
             Event::Finished(_, JobOutcome::Ended(JobEnd::Exited(0))) => running_rank_count -= 1,
+            // How a stopped helper ends does not matter, unless its time limit explains why the command has failed.
+            Event::Finished(rank @ 1.., outcome) if kind == JobKind::Mpi && has_started && is_stopping => {
+                running_rank_count -= 1;
+                if matches!(outcome, JobOutcome::Ended(JobEnd::TimeLimit)) && !failures.is_empty() {
+                    failures.insert(0, (rank, outcome));
+                }
+            }
             Event::Finished(rank, outcome) => {
                 running_rank_count -= 1;
                 if !is_stopping && jobs.len() > 1 {
                     stop_all_ranks(Signal::SIGTERM);
-                    report_failure(rank, hosts, &outcome, console);
+                    report_failure(kind, rank, hosts, &outcome, console);
                 }
                 is_stopping = true;
 
@@ -153,13 +179,19 @@ fn supervise_ranks(
     (failures, has_started)
 }
 
-fn report_failure(rank: usize, hosts: &[HostView], outcome: &JobOutcome, console: &Console) {
+fn report_failure(kind: JobKind, rank: usize, hosts: &[HostView], outcome: &JobOutcome, console: &Console) {
     let description = match outcome {
-        JobOutcome::Ended(JobEnd::Exited(code)) => format!("exited with status {code}"),
+        JobOutcome::Ended(JobEnd::Exited(code)) if kind == JobKind::Copies => format!("exited with status {code}"),
         JobOutcome::Ended(JobEnd::Signalled(signal)) => format!("was killed by {}", describe_signal(*signal)),
         _ => return,
     };
-    console.info(format_args!("rank {rank} on {} {description}; ending the job", hosts[rank].name));
+
+    let host = &hosts[rank].name;
+    match kind {
+        JobKind::Copies => console.info(format_args!("rank {rank} on {host} {description}; ending the job")),
+        // MPI numbers its ranks differently.
+        JobKind::Mpi => console.info(format_args!("the job {description} on {host}")),
+    }
 }
 
 #[cfg(test)]
@@ -175,8 +207,14 @@ mod tests {
                 assert!(sender.send(event).is_ok());
             }
             let jobs = [JobHandle::for_finished_job(), JobHandle::for_finished_job()];
-            let (mut failures, has_started) =
-                supervise_ranks(&jobs, &[], &events, &foreground::NoopLaunchObserver, &Console::new("test"));
+            let (mut failures, has_started) = supervise_ranks(
+                JobKind::Copies,
+                &jobs,
+                &[],
+                &events,
+                &foreground::NoopLaunchObserver,
+                &Console::new("test"),
+            );
             (failures.remove(0).1, has_started)
         };
         assert!(matches!(first_outcome(None), (JobOutcome::Interrupted, false)));

@@ -86,6 +86,7 @@ impl SupervisorMessageReader {
                     notify(JobNotice::Started);
                 }
                 SupervisorMessage::Leaving(reason) => notify(JobNotice::Leaving(reason)),
+                SupervisorMessage::HelperCommand(command) => notify(JobNotice::HelperCommand(command)),
                 SupervisorMessage::Usage(usage) => {
                     let mut total = RANK_USAGE.lock().expect("a panic ends the process");
                     *total = Some(total.map_or(usage, |total| total.combine(usage)));

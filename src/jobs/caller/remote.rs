@@ -26,6 +26,7 @@ use super::trust::Distrust;
 use crate::jobs::frames::{
     self, ControlMessage, HEARTBEAT_INTERVAL, JobEnd, JobRole, JobSpec, WindowSize, WorkerStopReason,
 };
+use crate::jobs::mpi::{HelperCommand, HelperStatus};
 use crate::jobs::records::HostProcess;
 use crate::launch::ssh::login_error::LoginError;
 use crate::model::Timestamp;
@@ -78,6 +79,8 @@ pub(crate) enum JobNotice {
     Started,
     /// The host is withdrawing this worker, for example because it was drained.
     Leaving(WorkerStopReason),
+    /// MPI wants to run a command on another of the job's hosts.
+    HelperCommand(HelperCommand),
 }
 
 /// The result of [`RemoteJob::wait`].
@@ -156,6 +159,11 @@ impl JobHandle {
     /// Changes the size of the job's terminal. Returns false if the job is over.
     pub(super) fn resize(&self, size: WindowSize) -> bool {
         self.0.send(Event::Send(ControlMessage::Resize(size))).is_ok()
+    }
+
+    /// Answers a [`JobNotice::HelperCommand`].
+    pub(super) fn send_helper_status(&self, status: HelperStatus) {
+        let _ = self.0.send(Event::Send(ControlMessage::HelperStatus(status)));
     }
 
     /// Withdraws a worker.

@@ -43,7 +43,11 @@ impl StartFailure {
                 | JobEnd::NoLog { .. } => Self::Rejected,
                 JobEnd::OtherProgram(_) => Self::OtherProgram,
                 JobEnd::FailingHost { retry_in, blame, .. } => Self::FailingHost(*retry_in, *blame),
-                JobEnd::Exited(_) | JobEnd::Signalled(_) | JobEnd::TimeLimit | JobEnd::Declined(_) => return None,
+                JobEnd::Exited(_)
+                | JobEnd::Signalled(_)
+                | JobEnd::TimeLimit
+                | JobEnd::Declined(_)
+                | JobEnd::MpiFailed(_) => return None,
             },
             JobOutcome::Detached
             | JobOutcome::Cancelled(_)

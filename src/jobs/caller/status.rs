@@ -61,9 +61,11 @@ impl JobStatus {
                 | JobEnd::NoLog { message: reason, .. },
             ) => fail(Exit::Failed, format!("{host}: {reason}"), ""),
             JobOutcome::Ended(JobEnd::OtherProgram(difference)) => {
-                let hint = "copy yours to that host, or submit the job from there to use its own";
+                let hint = "copy yours to that host, or submit the job from there to use its own; if the job only reads or \
+                            updates a script that differs, put its commands in a shell script, and submit that with --detach";
                 fail(Exit::Failed, format!("{host}: {difference}"), hint)
             }
+            JobOutcome::Ended(JobEnd::MpiFailed(reason)) => fail(Exit::Failed, reason, ""),
             JobOutcome::Ended(JobEnd::Declined(reason)) => {
                 fail(Exit::Failed, format!("{host}: {}", reason.explanation()), "")
             }
@@ -97,9 +99,12 @@ impl JobStatus {
             JobOutcome::Untrusted(distrust) => distrust.to_failure(host).into(),
             JobOutcome::NoSupervisor => {
                 let hint = "upgrade peermon on that host, or copy this executable to ~/.local/bin there";
-                let detach_requirement_text =
-                    if spec.detachment.is_some() { " that can keep a detached job" } else { "" };
-                fail(Exit::Failed, format!("found no current peermon on {host}{detach_requirement_text}"), hint)
+                let requirement = match (&spec.mpi, &spec.detachment) {
+                    (Some(_), _) => " that supports --mpi",
+                    (None, Some(_)) => " that can keep a detached job",
+                    (None, None) => "",
+                };
+                fail(Exit::Failed, format!("found no current peermon on {host}{requirement}"), hint)
             }
             JobOutcome::NotConnected {
                 code: Some(EXIT_SSH_FAILED) | None,
@@ -182,6 +187,7 @@ pub(crate) fn print_notice(notice: &JobNotice, host: &HostName, spec: &JobSpec, 
         )),
         JobNotice::ContactRestored => console.info(format_args!("contact with {host} restored")),
         JobNotice::HeartbeatOverdue
+        | JobNotice::HelperCommand(_)
         | JobNotice::Owner(_)
         | JobNotice::Ready(_)
         | JobNotice::Started

@@ -30,7 +30,7 @@ pub(crate) enum DistrustCause {
 
 impl Distrust {
     /// `None` for the user's own account on a host whose name is listed or resolves to it.
-    pub(super) fn of_login(ssh: &mut SshConnection) -> Option<Self> {
+    fn of_account_and_name(ssh: &mut SshConnection) -> Option<Self> {
         let account = ssh.account();
         if let Some(reason) = account.problem() {
             let is_other = matches!(account, LoginAccount::Other(_));
@@ -46,11 +46,11 @@ impl Distrust {
         Some(Self { reason: ssh.distrust_reason.clone()?, cause })
     }
 
-    /// Like [`Distrust::of_login`], but ssh's host check vouches for a name that has no address. That needs a cluster
-    /// key, because in an open network any stranger could join and offer the user a key to accept.
-    pub(super) fn despite_host_check(ssh: &mut SshConnection, query: &HostQuery) -> Option<Self> {
-        let distrust = Self::of_login(ssh)?;
-        if distrust.cause != DistrustCause::UnverifiedName || ssh.name_status != NameStatus::Missing {
+    /// `None` if the login may get the environment. ssh's host check vouches for a name that does not resolve to the
+    /// host. That needs a cluster key, because in an open network any stranger could join and offer a key to accept.
+    pub(crate) fn of_login(ssh: &mut SshConnection, query: &HostQuery) -> Option<Self> {
+        let distrust = Self::of_account_and_name(ssh)?;
+        if distrust.cause != DistrustCause::UnverifiedName {
             return Some(distrust);
         }
 
@@ -60,6 +60,10 @@ impl Distrust {
             Ok(_) if !ssh.checks_host_key() => "StrictHostKeyChecking is neither yes nor ask".to_owned(),
             Ok(_) => {
                 ssh.avoid_control_master();
+                // The host must not supply the key of a name that belongs to another address.
+                if ssh.name_status == NameStatus::Mismatched {
+                    ssh.require_known_key();
+                }
                 return None;
             }
         };

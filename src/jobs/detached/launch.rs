@@ -117,6 +117,7 @@ impl DetachedLaunch {
         plan.request = request_with_current_age(&submission.request, submission.submitted);
         plan.spec.directory.clone_from(&submission.job_directory);
         plan.context.process = submission.process;
+        plan.submitted_scripts.clone_from(&submission.script_versions);
         plan.has_concurrent_logins |= !submission.is_attended;
         plan.needs_unbuffered_output = true;
         plan.prints_host_name &= submission.is_attended && !submission.has_coordinator();

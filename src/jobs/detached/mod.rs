@@ -16,6 +16,7 @@ mod crontab;
 mod kerberos;
 pub mod launch;
 mod launch_process;
+mod limits;
 mod logins;
 mod precheck;
 pub mod queries;
@@ -29,6 +30,7 @@ mod saved_script;
 pub mod story;
 mod submission;
 pub mod submit;
+mod survey_process;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -36,6 +38,7 @@ use std::io;
 pub(crate) use cancellation::Cancellation;
 pub(crate) use crontab::Crontab;
 pub(crate) use retries::SurveyReport;
+pub(super) use saved_script::TEXT_VAR as SCRIPT_TEXT_VAR;
 pub(crate) use submission::Submission;
 
 use super::records::{HostProcess, JobRecord, JobStore, local_hostname};

@@ -149,6 +149,7 @@ pub(super) fn check(
 struct CheckKey {
     login: String,
     paths: String,
+    scripts: Option<String>,
     /// Whether the job's paths are valid on this host. They are then assumed to be shared, so a pass for other paths
     /// counts too.
     are_paths_valid_locally: bool,
@@ -156,6 +157,8 @@ struct CheckKey {
 
 impl CheckKey {
     fn new(record: &JobRecord, plan: &JobPlan, launcher: &Launcher<'_>, local_access: Option<Access>) -> Self {
+        // A pass says nothing about the host's copies of other scripts, or of other versions.
+        let scripts = plan.submitted_scripts.unshared(&plan.spec);
         let login =
             (&record.ssh, &launcher.login().program, env::var_os(AGENT_VAR), record.host_count > 1, local_access);
 
@@ -168,12 +171,18 @@ impl CheckKey {
 
         Self {
             login: format!("{login:?}"),
+            scripts: if scripts.is_empty() { None } else { Some(format!("{scripts:?}")) },
             paths: format!("{paths:?} {are_paths_valid_locally}"),
             are_paths_valid_locally,
         }
     }
 
     fn has_recent_pass(&self, history: &LoginHistory, host: &HostView) -> bool {
+        if let Some(scripts) = &self.scripts
+            && !history.has_check_passed_recently(&(&self.login, host.id, scripts))
+        {
+            return false;
+        }
         if self.are_paths_valid_locally && history.has_check_passed_recently(&(&self.login, host.id)) {
             return true;
         }
@@ -183,6 +192,9 @@ impl CheckKey {
     fn record_pass(&self, history: &LoginHistory, host: &HostView) {
         history.record_passed_check(&(&self.login, host.id));
         history.record_passed_check(&(&self.login, host.id, &self.paths));
+        if let Some(scripts) = &self.scripts {
+            history.record_passed_check(&(&self.login, host.id, scripts));
+        }
     }
 }
 

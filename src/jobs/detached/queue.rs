@@ -11,7 +11,7 @@
 //! | `ID.reason` | why it is stalled |
 //! | `ID.skipped` | the hosts that its launch does not ask at present |
 //! | `log`, `log.1` | the decisions and errors of the runner and its launches |
-//! | `delays` | the [`DelayedJobs`] that no host can start at present |
+//! | `delays` | the [`DelayedJobs`] that no host can start at present, or that `--max-running` holds |
 //! | `tally` | at least one byte for each job, so that a submission need not list a long queue |
 //! | `runner`, `runners/BOOT_ID` | the latest runner's process, and that of each machine with this host name |
 //! | `logins/` | what is known about unattended logins |
@@ -78,6 +78,9 @@ pub(super) struct DelayedJobs {
     /// Unix time. `None` during the check.
     pub next_check_at: Option<u64>,
     pub jobs: BTreeSet<JobId>,
+    /// Whether `--max-running` holds the jobs, which then need no check.
+    #[serde(default)]
+    pub is_held: bool,
 }
 
 pub(super) fn queues_directory(store: &JobStore) -> PathBuf {

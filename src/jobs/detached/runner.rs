@@ -21,6 +21,7 @@ use nix::unistd::setsid;
 use signal_hook::iterator::Signals;
 
 use super::launch_process::LaunchProcess;
+use super::limits::{HELD_POLL_INTERVAL, HeldJobs, NamedJob, RunningLimits};
 use super::logins::LoginHistory;
 use super::queue::{DelayedJobs, Queue, RELAUNCH_SIGNAL, WAKE_SIGNAL};
 use super::registration::{self, DaemonRegistration};
@@ -41,7 +42,7 @@ use crate::os::{clock, logind, threads};
 use crate::scheduler::dispatch::backoff::Backoff;
 use crate::scheduler::dispatch::delays::Obstacle;
 use crate::scheduler::dispatch::queue::{
-    Action, Decision, DelayedGroup, Dispatcher, Event, FailReason, LaunchResult, QueuedJob,
+    Action, DELAYED_SHAPE, Decision, DelayedGroup, Dispatcher, Event, FailReason, LaunchResult, QueuedJob,
 };
 
 /// The longest sleep. Commands on other hosts cannot wake the runner.
@@ -107,6 +108,8 @@ pub(crate) fn run(store: JobStore) -> io::Result<()> {
     let mut runner = Runner {
         log: RunnerLog::of_queue(&queue),
         retries: Retries::new(&store),
+        limits: RunningLimits::new(&store),
+        held_jobs: HeldJobs::new(),
         queue,
         store,
         process: HostProcess::this_process()?,
@@ -135,7 +138,8 @@ pub(crate) fn run(store: JobStore) -> io::Result<()> {
         let known_job_count = runner.jobs.len();
         let timeout = match runner.update() {
             Ok(true) => {
-                runner.dispatcher.time_until_next_check(clock::now()).unwrap_or(POLL_INTERVAL).min(POLL_INTERVAL)
+                let longest = if runner.held_jobs.is_empty() { POLL_INTERVAL } else { HELD_POLL_INTERVAL };
+                runner.dispatcher.time_until_next_check(clock::now()).unwrap_or(longest).min(longest)
             }
             Ok(false) => return Ok(()),
             // The queue has been removed.
@@ -180,13 +184,15 @@ struct Runner {
     launches: BTreeMap<JobId, LaunchProcess>,
     dispatcher: Dispatcher,
     retries: Retries,
+    limits: RunningLimits,
+    held_jobs: HeldJobs,
     /// The ends that could not be recorded. Their jobs stay in the queue, and each pass tries again.
     unwritten_ends: BTreeMap<JobId, EndRecord>,
     next_refusal_check: Timestamp,
     /// How often stalled jobs have been queued again since a job last started.
     stalled_retry_count: u32,
     log: RunnerLog,
-    published_delays: Option<Vec<DelayedGroup>>,
+    published_delays: Option<(Vec<DelayedGroup>, HeldJobs)>,
     /// Launch processes that are ending, or that coordinate a running job.
     children_to_reap: Vec<Child>,
     sender: Sender<Notice>,
@@ -196,6 +202,7 @@ struct WaitingJob {
     request: JobRequest,
     submitted: SystemTime,
     daemon: SavedDaemonSelector,
+    max_running: Option<u32>,
 }
 
 /// Why a job in the queue cannot be loaded.
@@ -228,6 +235,7 @@ impl Runner {
 
         let is_empty =
             self.read_queue()? && !retries::is_any_possible(&self.store)? && self.stalled_jobs_to_retry()?.is_empty();
+        self.apply_running_limits()?;
         self.publish_delays();
         if is_empty {
             self.log.add("no job is waiting");
@@ -241,9 +249,31 @@ impl Runner {
             }
             return self.update();
         }
-        let runnable_jobs = self.register_jobs();
+        let mut runnable_jobs = self.register_jobs();
+        runnable_jobs.retain(|id| !self.held_jobs.contains_key(id));
         self.handle(Event::Turns(runnable_jobs));
         Ok(true)
+    }
+
+    /// Finds the jobs that `--max-running` holds, and stops the launches of those that were not held before.
+    fn apply_running_limits(&mut self) -> io::Result<()> {
+        let mut jobs: Vec<&WaitingJob> = self.jobs.values().collect();
+        jobs.sort_by_key(|job| job.submitted);
+        let mut jobs: Vec<NamedJob> = jobs
+            .iter()
+            .map(|job| NamedJob { id: job.request.id, name: &job.request.label, max_running: job.max_running })
+            .collect();
+
+        let previously_held = mem::replace(&mut self.held_jobs, self.limits.find_held_jobs(&jobs)?);
+        jobs.retain(|job| self.held_jobs.contains_key(&job.id));
+        self.log.check("ask whether running jobs have ended", self.limits.survey_hosts(&jobs));
+
+        let newly_held: Vec<JobId> =
+            jobs.iter().map(|job| job.id).filter(|id| !previously_held.contains_key(id)).collect();
+        for id in newly_held {
+            self.handle(Event::Held(id));
+        }
+        Ok(())
     }
 
     /// Returns false if another runner is registered, which is then woken.
@@ -460,17 +490,18 @@ impl Runner {
             message => LoadError::Unusable(message),
         })?;
         let group = submission.group();
+        let max_running = submission.record.max_running();
         let Submission { request, submitted, wait_limit, daemon, .. } = submission;
         let submitted_at = clock::now().before(age(submitted));
         self.handle(Event::Submitted(QueuedJob { id, shape: request.shape, group, submitted_at, wait_limit }));
-        self.jobs.insert(id, WaitingJob { request, submitted, daemon });
+        self.jobs.insert(id, WaitingJob { request, submitted, daemon, max_running });
         Ok(())
     }
 
-    /// Writes the causes of delays to the queue, for `peermon jobs`.
+    /// Writes why jobs are delayed or held to the queue, for `peermon jobs`.
     fn publish_delays(&mut self) {
         let groups = self.dispatcher.delayed_groups();
-        if self.published_delays.as_ref() == Some(&groups) {
+        if self.published_delays.as_ref().is_some_and(|(delayed, held)| *delayed == groups && *held == self.held_jobs) {
             return;
         }
 
@@ -478,9 +509,12 @@ impl Runner {
             cause: group.cause.clone(),
             next_check_at: group.next_check_at.map(|at| clock::wall_seconds() + at.since(clock::now()).as_secs()),
             jobs: group.jobs.iter().copied().collect(),
+            is_held: false,
         };
-        let result = self.queue.set_delays(&groups.iter().map(describe).collect::<Vec<_>>());
-        self.published_delays = self.log.check("publish why jobs are delayed", result).map(|()| groups);
+        let delays: Vec<DelayedJobs> = groups.iter().map(describe).chain(describe_held_jobs(&self.held_jobs)).collect();
+
+        let result = self.log.check("publish why jobs are delayed", self.queue.set_delays(&delays));
+        self.published_delays = result.map(|()| (groups, self.held_jobs.clone()));
     }
 
     /// Tells the daemons which jobs wait, and returns those whose turn it is.
@@ -509,14 +543,34 @@ impl Runner {
             let mut jobs: Vec<&WaitingJob> = self.jobs.values().filter(|job| job.daemon == *daemon).collect();
             jobs.sort_by_key(|job| job.submitted);
             // Jobs that the same hosts can serve have the same *shape*, and the daemon gives turns to only a few of
-            // each. Delayed jobs get a separate shape, so that they take no turns from jobs that can start.
-            let shape = |job: &WaitingJob| self.dispatcher.delayed_shape(job.request.id).unwrap_or(job.request.shape);
+            // each. Delayed and held jobs get a separate shape, so that they take no turns from jobs that can start.
+            let shape = |job: &WaitingJob| {
+                if self.held_jobs.contains_key(&job.request.id) {
+                    return DELAYED_SHAPE;
+                }
+                self.dispatcher.delayed_shape(job.request.id).unwrap_or(job.request.shape)
+            };
             let shapes: Vec<(JobId, u64)> = jobs.iter().map(|job| (job.request.id, shape(job))).collect();
             let request = |id| request_with_current_age(&self.jobs[&id].request, self.jobs[&id].submitted);
             runnable_jobs.extend(registration.update(daemon, &self.environment, &shapes, request, &mut self.log));
         }
         runnable_jobs
     }
+}
+
+/// One group for each limit.
+fn describe_held_jobs(held: &HeldJobs) -> impl Iterator<Item = DelayedJobs> {
+    let mut jobs_by_limit: BTreeMap<u32, BTreeSet<JobId>> = BTreeMap::new();
+    for (id, limit) in held {
+        jobs_by_limit.entry(*limit).or_default().insert(*id);
+    }
+
+    jobs_by_limit.into_iter().map(|(limit, jobs)| DelayedJobs {
+        cause: format!("held by --max-running {limit}"),
+        next_check_at: None,
+        jobs,
+        is_held: true,
+    })
 }
 
 fn is_damage(error: &io::Error) -> bool {

@@ -1,7 +1,8 @@
 //! Makes a detached job run its shell script as it was at submission, as sbatch does.
 //!
 //! The text is saved as a variable of the submission, which every release's runner passes on. The job's shell evaluates
-//! it with `-c`, and gets the script's name as `$0`. A copy of the file would have another `$0`.
+//! it with `-c`, and gets the script's name as `$0`. A copy of the file would have another `$0`. bash sets `BASH_SOURCE`
+//! only while it reads a file, so the saved text has `$0` in its place.
 //!
 //! A script that cannot be run in this way runs in place. Only its checksum is saved, and the job fails without starting
 //! if that has changed.
@@ -16,36 +17,74 @@ use std::path::{Path, PathBuf};
 use nix::unistd::{AccessFlags, access};
 
 use crate::jobs::frames::JobSpec;
-use crate::jobs::{paths, program_files};
-use crate::launch::script_position::{self, is_shell, program_name};
+use crate::jobs::{checksum, paths, program_files};
+use crate::launch::command_line::{CommandLine, is_shell, program_name};
 use crate::os::fs::nfs;
 
-pub(super) const TEXT_VAR: &str = "PEERMON_JOB_SCRIPT";
+pub(crate) const TEXT_VAR: &str = "PEERMON_JOB_SCRIPT";
 pub(super) const CHECKSUM_VAR: &str = "PEERMON_JOB_SCRIPT_CHECKSUM";
 
 /// Half of what Linux allows for one variable.
 const TEXT_BYTES_MAX: usize = 64 << 10;
 
+/// What may follow a `$` to expand the script's own path, and its replacement.
+const OWN_PATH_FORMS: [(&str, &str); 3] = [("{BASH_SOURCE[0]", "{0"), ("{BASH_SOURCE", "{0"), ("BASH_SOURCE", "0")];
+
 /// The variable to save for the job's script, if it runs a shell script that the user can read and change here.
 pub(super) fn capture(spec: &JobSpec) -> Option<(OsString, OsString)> {
     let path = locate(&spec.command, &spec.directory)?;
-    if program_files::is_administered(&fs::metadata(&path).ok()?) {
+    let is_executed = !is_shell(CommandLine::parse(&spec.command)?.program);
+    if program_files::is_administered(&fs::metadata(&path).ok()?)
+        || is_executed && access(&path, AccessFlags::X_OK).is_err()
+    {
         return None;
     }
 
-    let text = read_start(&path)?;
-    let call = ShellCall::parse(&spec.command, &text)?;
+    let original = read_start(&path)?;
+    let words = with_shell(&spec.command, &original)?;
+    let fits_variable = original.len() <= TEXT_BYTES_MAX && !original.contains(&0);
 
-    let fits_variable = text.len() <= TEXT_BYTES_MAX && !text.contains(&0);
-    // bash sets `BASH_SOURCE` only while it reads a file.
+    let text = replace_own_path(&original);
     let code = String::from_utf8_lossy(&text);
-    let needs_file =
-        code.contains("BASH_SOURCE") || find_libraries(&code, &path, spec).iter().any(|path| asks_for_caller(path));
-    if fits_variable && !needs_file && call.can_evaluate() {
+    let needs_file = code.lines().any(|line| line.contains("BASH_SOURCE") && !line.trim_start().starts_with('#'))
+        || may_quote_own_path(&String::from_utf8_lossy(&original))
+        || find_libraries(&code, &path, spec).iter().any(|path| asks_for_caller(path));
+    if fits_variable && !needs_file && can_evaluate(&CommandLine::parse(&words)?) {
         Some((TEXT_VAR.into(), OsString::from_vec(text)))
     } else {
-        Some((CHECKSUM_VAR.into(), checksum(&path)?))
+        Some((CHECKSUM_VAR.into(), checksum::of_file(&path).ok()?.into()))
     }
+}
+
+/// Replaces each expansion of `BASH_SOURCE` with the index 0 or none by that of `$0`.
+fn replace_own_path(text: &[u8]) -> Vec<u8> {
+    let continues_name = |byte: &u8| byte.is_ascii_alphanumeric() || b"_[".contains(byte);
+    let mut result = Vec::with_capacity(text.len());
+    // Each part but the first follows a `$`.
+    for part in text.split_inclusive(|byte| *byte == b'$') {
+        // An escaped `$` is text for another script.
+        let is_expansion = result.ends_with(b"$") && !result.ends_with(b"\\$");
+        let replaced = OWN_PATH_FORMS.iter().find_map(|(form, replacement)| {
+            let rest = part.strip_prefix(form.as_bytes())?;
+            (!rest.first().is_some_and(continues_name)).then(|| [replacement.as_bytes(), rest].concat())
+        });
+        match replaced {
+            Some(replaced) if is_expansion => result.extend(replaced),
+            _ => result.extend_from_slice(part),
+        }
+    }
+    result
+}
+
+/// Whether `BASH_SOURCE` may be text for another script, which must not be replaced. That is assumed inside single quotes,
+/// and anywhere after a quoted here-document.
+fn may_quote_own_path(script: &str) -> bool {
+    let code: String = script.split_inclusive('\n').filter(|line| !line.trim_start().starts_with('#')).collect();
+    let Some((before_last, _)) = code.rsplit_once("BASH_SOURCE") else { return false };
+
+    let opens_quote = |text: &str| text.matches('\'').count() % 2 == 1;
+    let is_quoted_delimiter = |text: &str| text.trim_start_matches(['-', ' ']).starts_with(['\'', '"', '\\']);
+    before_last.split("BASH_SOURCE").any(opens_quote) || before_last.split("<<").skip(1).any(is_quoted_delimiter)
 }
 
 /// Reads a regular file, up to one byte more than can be saved.
@@ -84,115 +123,72 @@ fn asks_for_caller(library: &Path) -> bool {
 
 /// The command that runs the script `text` of `command` from [`TEXT_VAR`].
 pub(super) fn evaluating_command(command: &[OsString], text: &OsStr) -> Option<Vec<OsString>> {
-    let ShellCall { wrappers, shell, options, script_and_arguments } = ShellCall::parse(command, text.as_bytes())?;
+    let words = with_shell(command, text.as_bytes())?;
+    let call = CommandLine::parse(&words)?;
 
     // With `-x`, the shell would print the whole script to the log, so tracing begins inside `eval`.
-    let is_traced = options.iter().any(|option| has_flag(option, 'x') || option == "xtrace");
+    let is_traced = call.has_option("-x") || call.options.iter().any(|word| word == "xtrace");
     let (stop_trace, start_trace) = if is_traced { ("{ set +x; } 2>/dev/null; ", "set -x; ") } else { ("", "") };
     // All of this is on the script's first line, which keeps the line numbers.
     let line = format!(r#"{stop_trace}eval "unset {TEXT_VAR}; {start_trace}${{{TEXT_VAR}?}}""#);
 
-    let mut words = wrappers.to_vec();
-    words.push(shell.as_str().into());
+    let mut command = call.wrappers.to_vec();
+    command.push(call.program.clone());
     // Below sshd, `bash -c` would read `~/.bashrc`. Only a script that asks for that with `-i` gets it.
-    if program_name(&shell) == "bash" && !options.iter().any(|option| has_flag(option, 'i')) {
-        words.push("--norc".into());
+    if program_name(call.program) == "bash" && !call.has_option("-i") {
+        command.push("--norc".into());
     }
-    words.extend(options.into_iter().map(OsString::from));
-    words.extend(["-c".into(), line.into()]);
-    words.extend_from_slice(script_and_arguments);
-    Some(words)
+    command.extend(call.options.iter().filter(|word| *word != "-" && *word != "--").cloned());
+    command.extend(["-c".into(), line.into()]);
+    command.extend_from_slice(call.operands);
+    Some(command)
 }
 
-/// The path of the job's script, if its checksum is not `saved` any more.
-pub(super) fn find_changed(command: &[OsString], directory: &OsStr, saved: &OsStr) -> Option<PathBuf> {
-    locate(command, directory).filter(|path| checksum(path).as_deref() != Some(saved))
+pub(super) fn has_text(path: &Path, saved: &OsStr) -> bool {
+    read_start(path).is_some_and(|text| replace_own_path(&text) == saved.as_bytes())
 }
 
-fn checksum(path: &Path) -> Option<OsString> {
-    let (size, sum) = program_files::size_and_checksum(path).ok()?;
-    Some(format!("{size} {sum}").into())
+pub(super) fn has_checksum(path: &Path, saved: &OsStr) -> bool {
+    checksum::of_file(path).is_ok_and(|current| checksum::is_same(&current, &saved.to_string_lossy()))
 }
 
 /// The file that a shell reads, or that is executed by its path.
-fn locate(command: &[OsString], directory: &OsStr) -> Option<PathBuf> {
-    let Position { shell, script } = Position::find(&to_strings(command))?;
-    let path = Path::new(directory).join(&command[script]);
+pub(super) fn locate(command: &[OsString], directory: &OsStr) -> Option<PathBuf> {
+    let line = CommandLine::parse(command)?;
+    let name = match line.program {
+        program if is_shell(program) => line.script()?,
+        program if program.as_bytes().contains(&b'/') => program,
+        _ => return None,
+    };
+    let path: PathBuf = Path::new(directory).join(&line.directory).join(name).components().collect();
+
     // An editor on another host may just have replaced the file.
     nfs::revalidate_parent(&path);
-    let is_executed = command[script].as_bytes().contains(&b'/') && access(&path, AccessFlags::X_OK).is_ok();
-    (shell.is_some() || is_executed).then_some(path)
+    Some(path)
 }
 
-/// The indices of a command's shell and script. In `nice bash -o errexit job.sh`, they are 1 and 4.
-struct Position {
-    shell: Option<usize>,
-    script: usize,
-}
-
-impl Position {
-    fn find(words: &[String]) -> Option<Self> {
-        let first_operand = script_position::find(words)?;
-        // An option of `env` may remove the variable, or change the directory.
-        if words[..first_operand].windows(2).any(|pair| program_name(&pair[0]) == "env" && pair[1].starts_with('-')) {
-            return None;
-        }
-        let Some(shell) = words[..first_operand].iter().position(|word| is_shell(word)) else {
-            return Some(Self { shell: None, script: first_operand });
-        };
-
-        let is_option_value = |index: usize| takes_value(&words[index - 1]);
-        let script =
-            (shell + 1..words.len()).find(|index| !words[*index].starts_with('-') && !is_option_value(*index))?;
-        let reads_no_file = words[shell + 1..script].iter().any(|word| has_flag(word, 'c') || has_flag(word, 's'));
-        (!reads_no_file).then_some(Self { shell: Some(shell), script })
-    }
-}
-
-/// A command that runs a shell script. The shell and its options come from the command, or else from the `#!` line.
-struct ShellCall<'a> {
-    wrappers: &'a [OsString],
-    shell: String,
-    options: Vec<String>,
-    script_and_arguments: &'a [OsString],
-}
-
-impl<'a> ShellCall<'a> {
-    fn parse(command: &'a [OsString], text: &[u8]) -> Option<Self> {
-        let words = to_strings(command);
-        let Position { shell, script } = Position::find(&words)?;
-        let mut line = match shell {
-            Some(index) => words[index..script].to_vec(),
-            None if text.starts_with(b"#!") => to_strings(&paths::parse_interpreter_line(text)),
-            None if script == 0 && !text.contains(&0) => vec![paths::default_shell().to_owned()],
-            None => return None,
-        };
-
-        line.retain(|word| program_name(word) != "env" && !matches!(word.as_str(), "-S" | "-" | "--"));
-        let (program, options) = line.split_first().filter(|(program, _)| is_shell(program))?;
-        Some(Self {
-            wrappers: &command[..shell.unwrap_or(script)],
-            shell: program.clone(),
-            options: options.to_vec(),
-            script_and_arguments: &command[script..],
-        })
+/// `command` with the shell of its script `text` spelled out: `nice ./job.sh` may become `nice /bin/bash -e ./job.sh`.
+/// Returns `None` if that is no shell script.
+fn with_shell(command: &[OsString], text: &[u8]) -> Option<Vec<OsString>> {
+    let line = CommandLine::parse(command)?;
+    if is_shell(line.program) {
+        return Some(command.to_vec());
     }
 
-    /// csh has another syntax, and no way to set `$0`.
-    fn can_evaluate(&self) -> bool {
-        !program_name(&self.shell).ends_with("csh")
-    }
+    let interpreter = if text.starts_with(b"#!") {
+        paths::parse_interpreter_line(text)
+    } else if text.contains(&0) {
+        return None;
+    } else {
+        // A wrapper leaves a script without `#!` to execvp(3), which uses sh.
+        vec![if line.wrappers.is_empty() { paths::default_shell() } else { "/bin/sh" }.into()]
+    };
+    let (wrappers, script_and_arguments) = command.split_at(line.wrappers.len());
+    let words = [wrappers, &interpreter, script_and_arguments].concat();
+    is_shell(CommandLine::parse(&words)?.program).then_some(words)
 }
 
-fn takes_value(option: &str) -> bool {
-    has_flag(option, 'o') || has_flag(option, 'O') || matches!(option, "--rcfile" | "--init-file")
-}
-
-/// Whether `word` is a group of short options, such as `-eux`, that includes `flag`.
-fn has_flag(word: &str, flag: char) -> bool {
-    word.starts_with('-') && !word.starts_with("--") && word.contains(flag)
-}
-
-fn to_strings(words: &[OsString]) -> Vec<String> {
-    words.iter().map(|word| word.to_string_lossy().into_owned()).collect()
+/// Other shells would not run the text as they run a file. zsh, for example, would parse it all before any `alias`.
+fn can_evaluate(call: &CommandLine<'_, OsString>) -> bool {
+    matches!(program_name(call.program), "sh" | "dash" | "bash") && !call.clears_environment
 }

@@ -59,7 +59,7 @@ pub(crate) fn describe(store: &JobStore, job: &JobSummary) -> Vec<(&'static str,
 /// Otherwise there is one line for each skipped host.
 fn next_attempts(store: &JobStore, record: &JobRecord) -> Vec<String> {
     let queue = Queue::of_host(store, &record.origin);
-    if let Some(group) = queue.delays().into_iter().find(|group| group.jobs.contains(&record.id)) {
+    if let Some(group) = queue.delays().into_iter().find(|group| !group.is_held && group.jobs.contains(&record.id)) {
         return vec![group.next_check_at.map_or("now".to_owned(), format_rfc3339)];
     }
 

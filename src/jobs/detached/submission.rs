@@ -19,6 +19,7 @@ use crate::config::{Environment, deployment};
 use crate::jobs::caller::environment::matches_variable_list;
 use crate::jobs::caller::plan::JobPlan;
 use crate::jobs::frames::{self, ProcessSettings};
+use crate::jobs::program_files::ScriptVersions;
 use crate::jobs::records::{JobRecord, JobStore, rerun_id};
 use crate::launch::ssh::handover::peermon_executable;
 use crate::launch::ssh::unattended::{AGENT_VAR, SshAgentState};
@@ -67,6 +68,9 @@ pub(crate) struct Submission {
     store: OsString,
     executable: OsString,
     environment: Vec<(OsString, OsString)>,
+    /// Earlier releases did not save them.
+    #[serde(default)]
+    pub(super) script_versions: ScriptVersions,
 }
 
 /// A [`DaemonSelector`], in the syntax of its options.
@@ -94,7 +98,9 @@ impl Submission {
         wait_limit: Option<Duration>,
         store: &JobStore,
     ) -> Self {
-        // A rerun has the original job's script in its environment, and reads the file again.
+        // A rerun finds the original job's script in its environment, unless the user has chosen the current file.
+        let original_text = if record.rerun_of().is_some() { env::var_os(TEXT_VAR) } else { None };
+        let script = original_text.map(|text| (TEXT_VAR.into(), text)).or_else(|| saved_script::capture(&plan.spec));
         let inherited = env::vars_os().filter(|(name, _)| name != TEXT_VAR && name != CHECKSUM_VAR);
         Self {
             arguments,
@@ -124,7 +130,8 @@ impl Submission {
             current_directory: env::current_dir().ok().map(OsString::from),
             store: store.path().into(),
             executable: peermon_executable().unwrap_or_default().into(),
-            environment: inherited.chain(saved_script::capture(&plan.spec)).collect(),
+            environment: inherited.chain(script).collect(),
+            script_versions: ScriptVersions::default(),
         }
     }
 
@@ -140,12 +147,40 @@ impl Submission {
 
     /// Fails if the job's script runs in place, and has changed since the submission.
     pub(super) fn check_script_is_unchanged(&self) -> Result<(), String> {
-        let Some(checksum) = self.variable(CHECKSUM_VAR) else { return Ok(()) };
-        let command = &self.arguments[self.arguments.len().saturating_sub(self.record.command.len())..];
-        match saved_script::find_changed(command, &self.job_directory, checksum) {
+        if self.has_script_text() {
+            return Ok(());
+        }
+        match self.find_changed_script() {
             Some(path) => Err(format!("{} has changed since the job was submitted", path.display())),
             None => Ok(()),
         }
+    }
+
+    /// The path of the job's shell script, if the file differs from what was submitted. A deleted file does not.
+    pub fn find_changed_script(&self) -> Option<PathBuf> {
+        let text = self.variable(TEXT_VAR);
+        let saved = text.or(self.variable(CHECKSUM_VAR))?;
+        let command = &self.arguments[self.arguments.len().saturating_sub(self.record.command.len())..];
+        let path = saved_script::locate(command, &self.job_directory)?;
+        if matches!(fs::exists(&path), Ok(false)) {
+            return None;
+        }
+
+        let is_same = if text.is_some() {
+            saved_script::has_text(&path, saved)
+        } else {
+            saved_script::has_checksum(&path, saved)
+        };
+        if is_same { None } else { Some(path) }
+    }
+
+    pub fn has_script_text(&self) -> bool {
+        self.variable(TEXT_VAR).is_some()
+    }
+
+    /// Makes a rerun read the script's file again.
+    pub fn forget_script_text(&mut self) {
+        self.environment.retain(|(name, _)| name != TEXT_VAR);
     }
 
     fn variable(&self, name: &str) -> Option<&OsString> {

@@ -7,7 +7,7 @@
 //! - Its login needs the user.
 //! - ssh cannot find the host or account.
 //!
-//! With `--retries` the last two cases are errors, because nobody attends the later attempts.
+//! With `--retries` or `--max-running` these cases are errors, because only the queue applies those options.
 //!
 //! A job on several hosts has a *coordinator*: the process that launches it, which keeps running on this host.
 
@@ -50,6 +50,7 @@ pub(crate) struct CommandLine<'a> {
     pub log: Option<&'a Path>,
     pub rerun_of: Option<JobId>,
     pub attempt: Option<Attempt>,
+    pub max_running: Option<u32>,
 }
 
 /// Checks the job, and queues or starts it. Returns the exit code.
@@ -75,8 +76,10 @@ pub(crate) fn submit(
     }
 
     let limit = if let WaitLimit::For(limit) = wait_limit { Some(limit) } else { None };
-    let submission = Submission::capture(command_line.arguments, record, &plan, limit, &store);
+    let mut submission = Submission::capture(command_line.arguments, record, &plan, limit, &store);
     submission.apply_saved_script(&mut plan);
+    plan.note_submitted_scripts();
+    submission.script_versions.clone_from(&plan.submitted_scripts);
     check_ticket_lifetime(&submission, &queue, &console);
     if submission.has_coordinator() {
         precheck::check_coordinator_log(&submission.record.log).map_err(|(failure, _)| failure)?;
@@ -104,19 +107,18 @@ pub(crate) fn submit(
                 }
                 return announce(&submission, &console).map(|()| 0);
             }
-            PrecheckOutcome::LookupFailed(failure) if submission.record.has_retries_left() => return Err(failure),
+            PrecheckOutcome::LookupFailed(failure) if submission.record.queue_option().is_some() => {
+                return Err(failure);
+            }
             PrecheckOutcome::LookupFailed(Failure { message, .. }) => {
                 console.info(format_args!("{message}, so this command waits until the job has started"));
             }
-            PrecheckOutcome::NeedsInteractiveLogin(host) if submission.record.has_retries_left() => {
-                let message = format!("--retries needs unattended logins, which {host} refuses");
-                return Err(Failure::new(
-                    Exit::Failed,
-                    message,
-                    "'peermon ssh-config prepare' shows how to allow them",
-                ));
-            }
             PrecheckOutcome::NeedsInteractiveLogin(host) => {
+                if let Some(option) = submission.record.queue_option() {
+                    let message = format!("{option} needs unattended logins, which {host} refuses");
+                    let hint = "'peermon ssh-config prepare' shows how to allow them";
+                    return Err(Failure::new(Exit::Failed, message, hint));
+                }
                 explain_attended_login(&host, local.access(table.own), &console);
             }
         }
@@ -156,7 +158,7 @@ fn runner_pid(queue: &Queue) -> Option<i32> {
 fn build_record(plan: &JobPlan, ssh: &SshOptions, command_line: &CommandLine, store: &JobStore) -> JobRecord {
     let request = &plan.request;
     let now_micros = clock::unix_micros();
-    let CommandLine { arguments, log, rerun_of, attempt } = command_line;
+    let CommandLine { arguments, log, rerun_of, attempt, max_running } = command_line;
     let to_text = |word: &OsString| word.to_string_lossy().into_owned();
     // The options are the words between `peermon run` and the job's command.
     let options = arguments.iter().take(arguments.len() - plan.spec.command.len()).skip(2);
@@ -186,6 +188,7 @@ fn build_record(plan: &JobPlan, ssh: &SshOptions, command_line: &CommandLine, st
             loop_started_at_micros: 0,
             rerun_of: *rerun_of,
             attempt: attempt.clone(),
+            max_running: *max_running,
             directory: to_text(&plan.spec.directory),
             options: options.filter(|word| *word != "--" && *word != "--detach").map(to_text).collect(),
         }),
@@ -237,9 +240,9 @@ fn enqueue(
 /// runner is therefore replaced if this process's context allows more. With equal contexts, only a runner with another
 /// executable is replaced.
 fn needs_new_runner(pid: i32, submission: &Submission, may_start_locally: bool) -> bool {
-    // The runner of an earlier release would ignore the job's retries and context.
+    // The runner of an earlier release may not know the job's options.
     let is_other_release = runs_other_executable(pid);
-    if is_other_release && submission.record.has_retries_left() {
+    if is_other_release && submission.record.queue_option().is_some() {
         return true;
     }
     if !may_start_locally {

@@ -18,6 +18,7 @@ use crate::jobs::frames::{
     WorkerStopReason,
 };
 use crate::jobs::log;
+use crate::jobs::mpi::server::MpiEvent;
 use crate::os::process::background;
 use crate::os::stdout::UnbufferedStdout;
 use crate::os::threads;
@@ -44,6 +45,7 @@ pub(super) enum Event {
     Resize(WindowSize),
     /// The job is a worker of `peermon workers`, and must stop for this reason.
     Withdraw(WorkerStopReason),
+    Mpi(MpiEvent),
     OutputClosed,
     /// The holder has released the job's resources, because its GPUs have been idle since the command ended.
     IdleTimeout,
@@ -160,6 +162,9 @@ pub(super) fn read_control_messages(input: &Sender<Option<ByteBuf>>, events: &Se
             }
             ControlMessage::Resize(size) => {
                 let _ = events.send(Event::Resize(size));
+            }
+            ControlMessage::HelperStatus(status) => {
+                let _ = events.send(Event::Mpi(MpiEvent::Status(status)));
             }
             ControlMessage::Retire => {
                 let _ = events.send(Event::Withdraw(WorkerStopReason::Scaled));

@@ -8,12 +8,11 @@
 //! Each `command_line` here is a list of arguments, separated by NUL bytes.
 
 use std::ffi::OsStr;
-use std::path::Path;
 use std::process::Command;
 
 use super::terminal;
+use crate::launch::command_line::CommandLine;
 use crate::launch::gpu_env::{CONTAINER_VAR_PREFIXES, VENDOR_SELECTOR_VARS, is_gpu_selector};
-use crate::launch::script_position;
 
 /// Set in a job whose command line has caused the warning, so that the holder does not repeat it.
 pub(super) const WARNED_VAR: &str = "PEERMON_JOB_CONTAINER_WARNED";
@@ -69,22 +68,17 @@ fn job_arguments(command: &Command) -> Vec<String> {
 
 /// Whether the job only starts a container, so that none of its code can choose GPUs beforehand.
 fn is_one_apptainer_command(arguments: &[String]) -> bool {
-    let Some(position) = script_position::find(arguments) else { return false };
-    // The argument can be the whole command of `sh -c`.
-    if arguments[position].contains([';', '&', '|', '\n']) {
-        return false;
-    }
-
-    // For `sh -c 'apptainer run x.sif'`, the search above found the whole quoted argument. Search its words for the
-    // program. The program does not count if `env` sets a selector before it.
-    let words: Vec<String> = arguments[..=position].join(" ").split_whitespace().map(str::to_owned).collect();
-    let Some(position) = script_position::find(&words) else { return false };
-    let mut assignments = words[..position].iter().filter_map(|word| word.split_once('='));
+    let Some(line) = CommandLine::parse(arguments) else { return false };
+    let mut assignments = line.wrappers.iter().filter_map(|word| word.split_once('='));
     if assignments.any(|(name, _)| is_gpu_selector(OsStr::new(name))) {
         return false;
     }
 
-    ["apptainer", "singularity"].iter().any(|name| Path::new(&words[position]).ends_with(name))
+    match line.shell_code() {
+        Some(code) if code.contains([';', '&', '|', '\n']) => false,
+        Some(code) => is_one_apptainer_command(&code.split_whitespace().map(str::to_owned).collect::<Vec<_>>()),
+        None => matches!(line.program_file_name(), "apptainer" | "singularity"),
+    }
 }
 
 pub(super) fn is_engine(program: &str) -> bool {

@@ -216,6 +216,7 @@ impl DetachedJob {
             | JobEnd::NoLog { message: reason, .. }
             | JobEnd::OtherProgram(reason)
             | JobEnd::SetupFailed(reason)
+            | JobEnd::MpiFailed(reason)
             | JobEnd::NotReserved(reason)
             | JobEnd::ResourcesTaken(reason) => (125, Some(reason.clone())),
             JobEnd::Declined(_) | JobEnd::KilledAtLogout | JobEnd::FailingHost { .. } => (125, None),
@@ -244,6 +245,7 @@ mod tests {
 
     fn abandon_attempt(dir: &Path) {
         let spec = JobSpec {
+            mpi: None,
             command: vec!["/bin/sh".into()],
             directory: dir.into(),
             variables: Vec::new(),

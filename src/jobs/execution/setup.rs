@@ -3,7 +3,7 @@
 //! It checks the paths, takes over the reservation that the job's *ticket* describes, and connects the streams. It
 //! starts the command when the *caller*, the submitting process, permits it.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::process::CommandExt;
@@ -27,12 +27,14 @@ use super::takeover::{TakeoverError, take_over_reservation};
 use super::{containers, terminal};
 use crate::jobs::find_daemon::{DaemonLocator, FindDaemonError};
 use crate::jobs::frames::{JobEnd, JobRole, JobSpec, ProcessSettings, SupervisorMessage};
+use crate::jobs::mpi::server::MpiServer;
 use crate::jobs::sweep::{RecentJob, RecentJobs};
-use crate::jobs::{kerberos, paths, program_files, rendezvous};
+use crate::jobs::{kerberos, mpi, paths, program_files, rendezvous};
 use crate::launch::gpu_env::{self, GPU_SELECTOR_VARS};
 use crate::launch::mpi::MpiSettings;
 use crate::os::kerberos::CACHE_VAR;
 use crate::os::process::background::{BACKGROUND_MARKER_VAR, JOB_MARKER_VAR};
+use crate::os::process::executable;
 use crate::os::{clock, entropy};
 use crate::scheduler::dispatch::streak::SweepJob;
 
@@ -46,6 +48,8 @@ pub(super) struct StartedJob {
     pub variables: Vec<(OsString, OsString)>,
     pub streams: Streams,
     pub recent_job: Option<RecentJob>,
+    /// Set on the first host of an MPI job.
+    pub mpi_server: Option<MpiServer>,
 }
 
 /// The supervisor's ends of the job's standard streams. With a terminal, they are its master. `errors` is `None` if
@@ -80,7 +84,8 @@ pub(super) fn start(
     let mut command = build_command(spec)?;
     acquire_job_reservation(spec, &mut command, events)?;
     env::set_current_dir(&spec.directory).map_err(|error| JobEnd::NoDirectory(error.to_string()))?;
-    command.envs(MpiSettings::read(&spec.variables, &spec.command).shared_host_variables());
+    set_mpi_defaults(spec, &mut command);
+    let mut mpi_server = start_mpi_server(spec, sender).map_err(setup_error_mapper("create MPI's host file"))?;
 
     if let Err(error) = priority.apply_nice(spec.nice) {
         warn(&format!("cannot lower the job's priority: {error}"));
@@ -88,6 +93,9 @@ pub(super) fn start(
 
     let streams = connect_streams(spec, &mut command).map_err(setup_error_mapper("create the job's streams"))?;
     wait_for_start_permission(spec, &mut command, sender, events)?;
+    if let Some(server) = &mut mpi_server {
+        server.configure(&mut command);
+    }
     if let Some(warning) = program_files::find_differences(spec) {
         warn(&warning);
     }
@@ -114,7 +122,27 @@ pub(super) fn start(
     // Raise this process's limit on open files again, because the job's may be too low for a supervisor.
     let _ = set_soft_limit(Resource::RLIMIT_NOFILE, u64::MAX);
     let variables = command.get_envs().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned()))).collect();
-    Ok(StartedJob { pid: Pid::from_raw(child.id().cast_signed()), variables, streams, recent_job })
+    Ok(StartedJob { pid: Pid::from_raw(child.id().cast_signed()), variables, streams, recent_job, mpi_server })
+}
+
+fn set_mpi_defaults(spec: &JobSpec, command: &mut Command) {
+    let settings = MpiSettings::read(&spec.variables, &spec.command);
+    command.envs(settings.shared_host_variables());
+
+    if let (Some(layout), JobRole::Rank { address, .. }) = (&spec.mpi, &spec.role) {
+        command.envs(mpi::variables::with_copies(mpi::variables::for_network(layout, *address, &settings)));
+    }
+}
+
+/// Returns `None` unless this is the first host of an MPI job.
+fn start_mpi_server(spec: &JobSpec, events: &Sender<Event>) -> io::Result<Option<MpiServer>> {
+    let (Some(layout), JobRole::Rank { is_first: true, .. }) = (&spec.mpi, &spec.role) else { return Ok(None) };
+
+    let events = events.clone();
+    let server = MpiServer::start(layout.clone(), move |event| {
+        let _ = events.send(Event::Mpi(event));
+    })?;
+    Ok(Some(server))
 }
 
 /// Keeps a broken host from failing a whole series of jobs (a *sweep*). The host declines a job of a sweep if the
@@ -142,8 +170,7 @@ fn setup_error_mapper<E: std::fmt::Display>(action: &str) -> impl Fn(E) -> JobEn
 }
 
 fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
-    let wrapper = paths::shell_wrapper(spec);
-    let mut words = wrapper.iter().map(OsStr::new).chain(spec.command.iter().map(OsString::as_os_str));
+    let mut words = command_line(spec).into_iter();
     let mut command = if spec.terminal.is_some() {
         terminal::new_session_command()
     } else {
@@ -176,6 +203,13 @@ fn build_command(spec: &JobSpec) -> Result<Command, JobEnd> {
         command.env("TMPDIR", "/tmp");
     }
     Ok(command)
+}
+
+fn command_line(spec: &JobSpec) -> Vec<OsString> {
+    if spec.runs_mpi_helper() {
+        return vec![executable::runnable_path().into(), "hold".into(), "mpi-helper".into()];
+    }
+    paths::shell_wrapper(spec).iter().map(OsString::from).chain(spec.command.iter().cloned()).collect()
 }
 
 /// Takes over the job's reservation, and hides those of other jobs if it has no GPUs.

@@ -42,6 +42,7 @@ use crate::jobs::frames::{
     WorkerStopReason,
 };
 use crate::jobs::log;
+use crate::jobs::mpi::server::MpiServer;
 use crate::jobs::records::JobStore;
 use crate::jobs::report::{CONTAINER_WARNING, Intervention, JobReport};
 use crate::jobs::sweep::RecentJob;
@@ -113,13 +114,14 @@ pub(crate) fn supervise() -> io::Result<()> {
     let priority = JobPriority::of_job(&spec);
     priority.leave_callers_unit(&spec);
     let oom_watch = OomWatch::new();
-    let StartedJob { pid, variables, streams, recent_job } = match setup::start(&spec, &priority, &sender, &events) {
-        Ok(job) => job,
-        Err(end) => {
-            let should_report = detached_job.is_none_or(|job| job.handle_failed_start(&end, termination_signal()));
-            return if should_report { report_end(end) } else { Ok(()) };
-        }
-    };
+    let StartedJob { pid, variables, streams, recent_job, mpi_server } =
+        match setup::start(&spec, &priority, &sender, &events) {
+            Ok(job) => job,
+            Err(end) => {
+                let should_report = detached_job.is_none_or(|job| job.handle_failed_start(&end, termination_signal()));
+                return if should_report { report_end(end) } else { Ok(()) };
+            }
+        };
 
     let Streams { input, output, errors, output_stream_paths: output_paths } = streams;
     let descendants = Descendants::new(pid, output_paths)?;
@@ -143,7 +145,8 @@ pub(crate) fn supervise() -> io::Result<()> {
         last_caller_frame_time: Some(clock::now()),
         open_output_count: 0,
         end: None,
-        has_reached_time_limit: false,
+        mpi_server,
+        end_override: None,
         phase: JobPhase::Running,
         last_send_thread: None,
         store: None,
@@ -238,14 +241,14 @@ fn build_retire_command(command_line: &OsStr, variables: Vec<(OsString, OsString
 }
 
 /// A success normally goes from `Running` straight to `Done`. If processes must be ended, the job passes through
-/// `Stopping`, possibly after `Failed` or `Retiring`.
+/// `Stopping`, possibly after `Closing` or `Retiring`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum JobPhase {
     /// The command is running, or has ended and left processes that still write to its output.
     Running,
-    /// The command has failed. At the deadline, the processes that still have its output open are stopped. A slow
-    /// reader postpones the deadline until the relayed bytes reach `output_limit`.
-    Failed {
+    /// The command has failed, or is that of an MPI job and has ended. At the deadline, the processes that still have its
+    /// output open are stopped. A slow reader postpones the deadline until the relayed bytes reach `output_limit`.
+    Closing {
         deadline: Timestamp,
         output_limit: usize,
     },
@@ -287,7 +290,9 @@ struct Supervisor {
     open_output_count: u8,
     /// Set once the command itself has exited.
     end: Option<JobEnd>,
-    has_reached_time_limit: bool,
+    /// Why the supervisor has ended the job: its time limit, or a failure of MPI. This replaces the command's status.
+    end_override: Option<JobEnd>,
+    mpi_server: Option<MpiServer>,
     phase: JobPhase,
     /// The latest thread of `write_in_order`.
     last_send_thread: Option<JoinHandle<()>>,
@@ -320,8 +325,9 @@ impl Supervisor {
             self.write_in_order(move || store.remove_note(id));
         }
 
-        if self.has_reached_time_limit {
-            self.end = Some(JobEnd::TimeLimit);
+        self.mpi_server = None;
+        if let Some(end) = self.end_override.take() {
+            self.end = Some(end);
         }
     }
 
@@ -357,9 +363,11 @@ impl Supervisor {
         Some(self.spec.ticket.as_ref().or(self.spec.ticket_without_gpus.as_ref())?.job_id())
     }
 
-    /// Whether a failure would be retried. All processes must then be ended, because the retry waits for that.
-    fn has_retries_left(&self) -> bool {
-        matches!(&self.spec.detachment, Some(Detachment::Job { record, .. }) if record.has_retries_left())
+    /// Whether no process may outlast the phase `Closing`: a retry would wait for it, or it may be a rank of MPI.
+    fn must_end_all_processes(&self) -> bool {
+        let has_retries_left =
+            matches!(&self.spec.detachment, Some(Detachment::Job { record, .. }) if record.has_retries_left());
+        has_retries_left || self.spec.mpi.is_some()
     }
 
     /// Whether systemd may be stopping the job's unit: the command died of `TERM`, or all processes were signalled.
@@ -370,26 +378,27 @@ impl Supervisor {
 
     fn advance_phase(&mut self, now: Timestamp) {
         match self.phase {
-            JobPhase::Failed { .. } if self.open_output_count == 0 && self.has_retries_left() => {
+            JobPhase::Closing { .. } if self.open_output_count == 0 && self.must_end_all_processes() => {
                 self.stop_processes(ProcessScope::All, Signal::SIGTERM);
             }
-            JobPhase::Running | JobPhase::Failed { .. } if self.end.is_some() && self.open_output_count == 0 => {
+            JobPhase::Running | JobPhase::Closing { .. } if self.end.is_some() && self.open_output_count == 0 => {
                 self.phase = JobPhase::Done;
             }
             JobPhase::Running if self.next_writer_scan.is_some_and(|time| time <= now) => {
                 self.next_writer_scan = Some(now.after(OUTPUT_WRITERS_SCAN_INTERVAL));
                 self.report_output_writers();
             }
-            JobPhase::Failed { output_limit, .. }
+            JobPhase::Closing { output_limit, .. }
                 if channel::is_output_blocked() && channel::relayed_bytes() < output_limit =>
             {
-                self.phase = JobPhase::Failed { deadline: now.after(OUTPUT_CLOSE_TIMEOUT), output_limit };
+                self.phase = JobPhase::Closing { deadline: now.after(OUTPUT_CLOSE_TIMEOUT), output_limit };
             }
-            JobPhase::Failed { deadline, .. } if deadline <= now => {
+            JobPhase::Closing { deadline, .. } if deadline <= now => {
                 if let Some(names) = self.descendants.name_output_writers() {
-                    self.warn(format!("the command failed; ending {names}, which still had its output open"));
+                    let result = if self.end == Some(JobEnd::Exited(0)) { "has finished" } else { "failed" };
+                    self.warn(format!("the command {result}; ending {names}, which still had its output open"));
                 }
-                let scope = if self.has_retries_left() { ProcessScope::All } else { ProcessScope::OutputWriters };
+                let scope = if self.must_end_all_processes() { ProcessScope::All } else { ProcessScope::OutputWriters };
                 self.stop_processes(scope, Signal::SIGTERM);
             }
             JobPhase::Retiring { deadline, .. } if deadline <= now => {
@@ -520,6 +529,11 @@ impl Supervisor {
                 }
             }
             Ok(Event::Withdraw(reason)) if self.phase == JobPhase::Running => self.stop_worker_gracefully(reason),
+            Ok(Event::Mpi(event)) => match self.mpi_server.as_mut().map(|server| server.handle_event(event)) {
+                Some(Ok(Some(command))) => self.report(SupervisorMessage::HelperCommand(command)),
+                Some(Err(reason)) => self.end_after_mpi_failure(reason),
+                Some(Ok(None)) | None => {}
+            },
             Ok(Event::IdleTimeout) => self.end_after_idle_timeout(),
             Ok(Event::OutputClosed) => self.open_output_count -= 1,
             Ok(Event::ChildEnded(pid, end)) => self.handle_exit(pid, end),
@@ -547,7 +561,7 @@ impl Supervisor {
     }
 
     /// If the command has ended by itself, the other processes of a worker or a failed rank are stopped at once. A
-    /// failed job on one host first gets a second for its output to close.
+    /// failed job on one host, and any MPI job, first gets a second for its output to close.
     fn handle_exit(&mut self, child: Pid, end: JobEnd) {
         if matches!(self.phase, JobPhase::Retiring { pid, .. } if pid == child) {
             if let JobEnd::Exited(code @ 1..) = end {
@@ -575,14 +589,25 @@ impl Supervisor {
 
         match self.spec.role {
             _ if self.phase != JobPhase::Running => {}
-            JobRole::Single if has_failed => {
-                let output_limit = channel::relayed_bytes().saturating_add(OUTPUT_AFTER_END_BYTES_MAX);
-                self.phase = JobPhase::Failed { deadline: clock::now().after(OUTPUT_CLOSE_TIMEOUT), output_limit };
-            }
+            JobRole::Single if has_failed => self.wait_for_output_to_close(),
+            JobRole::Rank { .. } if self.spec.mpi.is_some() => self.wait_for_output_to_close(),
             JobRole::Single if self.terminal.is_some() => self.phase = JobPhase::Done,
             JobRole::Rank { .. } if has_failed => self.stop_processes(ProcessScope::All, Signal::SIGTERM),
             JobRole::Worker { .. } => self.stop_processes(ProcessScope::All, Signal::SIGTERM),
             JobRole::Single | JobRole::Rank { .. } => {}
+        }
+    }
+
+    fn wait_for_output_to_close(&mut self) {
+        let output_limit = channel::relayed_bytes().saturating_add(OUTPUT_AFTER_END_BYTES_MAX);
+        self.phase = JobPhase::Closing { deadline: clock::now().after(OUTPUT_CLOSE_TIMEOUT), output_limit };
+    }
+
+    /// Does nothing if the job is already ending for another reason.
+    fn end_after_mpi_failure(&mut self, reason: String) {
+        if self.phase == JobPhase::Running {
+            self.end_override = Some(JobEnd::MpiFailed(reason));
+            self.stop_processes(ProcessScope::All, Signal::SIGTERM);
         }
     }
 
@@ -592,7 +617,7 @@ impl Supervisor {
             return;
         }
 
-        self.has_reached_time_limit = true;
+        self.end_override = Some(JobEnd::TimeLimit);
         if matches!(self.spec.role, JobRole::Worker { .. }) {
             self.stop_worker_gracefully(WorkerStopReason::TimeLimit);
         } else {

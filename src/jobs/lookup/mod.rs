@@ -7,6 +7,7 @@
 pub mod attempts;
 mod batch;
 pub mod deferred_cancel;
+pub mod limit_survey;
 pub mod omissions;
 pub mod other_users;
 pub mod retry_survey;

@@ -84,9 +84,7 @@ fn may_owner_have_ended(snapshot: &JobSnapshot, id: JobId, start: &StartRecord) 
 }
 
 fn have_hosts_reported(snapshot: &JobSnapshot, start: &StartRecord) -> bool {
-    start.hosts.iter().all(|host| {
-        host_status(snapshot, host.as_str()) == HostStatus::JobsReported || snapshot.list.older_hosts.contains(host)
-    })
+    start.hosts.iter().all(|host| host_status(snapshot, host.as_str()) == HostStatus::JobsReported)
 }
 
 fn locate(session: &JobSession, snapshot: &JobSnapshot, record: &JobRecord, host: &HostName) -> JobLocation {

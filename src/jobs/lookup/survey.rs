@@ -205,8 +205,7 @@ pub(super) fn host_status(snapshot: &JobSnapshot, name: &str) -> HostStatus {
     let Some(host) = snapshot.host(name) else {
         return snapshot.table.as_ref().map_or(HostStatus::Unknown, |table| HostStatus::NotInTable(table.up_seconds));
     };
-    let is_job_list_missing =
-        [&snapshot.list.silent_hosts, &snapshot.list.older_hosts].iter().any(|hosts| hosts.contains(&host.name));
+    let is_job_list_missing = snapshot.list.silent_hosts.contains(&host.name);
     if !host.state.is_available() {
         HostStatus::Down(host.age_hundredths / 100)
     } else if is_job_list_missing || snapshot.daemon_error.is_some() {

@@ -49,6 +49,15 @@ impl JobRecord {
         self.submission.as_ref()?.rerun_of
     }
 
+    pub fn max_running(&self) -> Option<u32> {
+        self.submission.as_ref()?.max_running
+    }
+
+    /// The option that only the queue can apply, if the job has one. Such a job cannot start in any other way.
+    pub fn queue_option(&self) -> Option<&'static str> {
+        if self.has_retries_left() { Some("--retries") } else { self.max_running().map(|_| "--max-running") }
+    }
+
     /// See [`SubmissionDetails::store_time_micros`].
     pub fn store_time(&self) -> Option<Duration> {
         self.submission.as_ref()?.store_time_micros.map(Duration::from_micros)
@@ -70,6 +79,9 @@ pub(crate) struct SubmissionDetails {
     /// Present for a job with `--retries`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<Attempt>,
+    /// The value of `--max-running`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_running: Option<u32>,
     /// For display only.
     pub directory: String,
     /// The options of `run`, without the values of `--env`. For display only.

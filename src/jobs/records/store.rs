@@ -154,15 +154,20 @@ impl JobStore {
         self.read(rerun_id(id)).ok().filter(|record| record.rerun_of() == Some(id))
     }
 
-    /// Reads every record, in the order of the ids. Other names in the directory are ignored.
-    pub fn load_all(&self) -> io::Result<Vec<(JobId, Result<StoredJob, RecordError>)>> {
+    /// The ids of all records, in order. Other names in the directory are ignored.
+    pub fn ids(&self) -> io::Result<Vec<JobId>> {
         let mut ids: Vec<JobId> = self
             .entry_names()?
             .iter()
             .filter_map(|name| name.parse().ok().filter(|id: &JobId| id.to_string() == *name))
             .collect();
         ids.sort_unstable();
+        Ok(ids)
+    }
 
+    /// Reads every record, in the order of the ids.
+    pub fn load_all(&self) -> io::Result<Vec<(JobId, Result<StoredJob, RecordError>)>> {
+        let ids = self.ids()?;
         let chunk_size = ids.len().div_ceil(READER_THREADS_MAX).max(RECORDS_PER_THREAD_MIN);
         let load = |ids: &[JobId]| ids.iter().map(|id| (*id, self.load(*id))).collect::<Vec<_>>();
         thread::scope(|scope| {

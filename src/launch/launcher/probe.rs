@@ -86,6 +86,11 @@ impl SshConnection {
         }
     }
 
+    /// Keeps ssh from asking about an unknown key, and so from recording it.
+    pub fn require_known_key(&mut self) {
+        self.command = self.command.clone().with_options(&[("StrictHostKeyChecking", "yes".to_owned())]);
+    }
+
     /// Whether ssh refuses a host key that the user has not accepted. `accept-new` does not count, because with it any
     /// earlier login has recorded a stranger's key.
     pub fn checks_host_key(&mut self) -> bool {

@@ -11,10 +11,15 @@ use super::config_cache::{ConfigFile, content_lines, split_keyword};
 use super::effective::EffectiveConfig;
 use super::known_hosts::matches_patterns;
 
+/// In the key of a group, stands for a `HostName` without `%h`.
+const LITERAL_HOSTNAME: &str = "mapped\n";
+
 pub(super) struct GroupConfig {
     /// Whether ssh_config gives each destination a `HostName`. The one in `effective` is only the first destination's.
     pub is_mapped: bool,
     pub effective: EffectiveConfig,
+    /// The `HostName`, with `%h` for the destination. `None` if each destination has its own.
+    hostname_template: Option<String>,
 }
 
 pub(super) struct ConfigGroups<'a> {
@@ -34,18 +39,32 @@ impl<'a> ConfigGroups<'a> {
     /// What the `ssh` in the PATH, which other programs run, does for `destination`.
     pub fn config_for(&mut self, destination: &str) -> Rc<GroupConfig> {
         let is_numeric = is_numeric_name(destination);
-        let key = match &self.files {
+        let key: String = match &self.files {
             Some(files) if !is_numeric => files.iter().map(|lines| applicable_lines(lines, destination)).collect(),
             Some(_) | None => destination.to_owned(),
         };
 
-        let config = self.groups.entry(key).or_insert_with(|| {
-            let options = passthrough_args(&self.login.options);
-            let effective = EffectiveConfig::for_destination("ssh".as_ref(), &options, destination);
-            let is_mapped = !is_numeric && effective.mapped_hostname(destination).is_some();
-            Rc::new(GroupConfig { is_mapped, effective })
-        });
-        Rc::clone(config)
+        if let Some(config) = self.groups.get(&key) {
+            return Rc::clone(config);
+        }
+
+        let effective = self.ask_ssh(destination);
+        let is_mapped = !is_numeric && effective.mapped_hostname(destination).is_some();
+        let shared_hostname = if key.contains(LITERAL_HOSTNAME) { None } else { effective.hostname.as_ref() };
+        let hostname_template = shared_hostname.map(|name| name.replacen(&destination.to_ascii_lowercase(), "%h", 1));
+        Rc::clone(self.groups.entry(key).or_insert(Rc::new(GroupConfig { is_mapped, effective, hostname_template })))
+    }
+
+    /// The name or address to which ssh connects for `destination`.
+    pub fn hostname_for(&mut self, destination: &str) -> String {
+        match &self.config_for(destination).hostname_template {
+            Some(template) => template.replace("%h", destination),
+            None => self.ask_ssh(destination).hostname.unwrap_or_default(),
+        }
+    }
+
+    fn ask_ssh(&self, destination: &str) -> EffectiveConfig {
+        EffectiveConfig::for_destination("ssh".as_ref(), &passthrough_args(&self.login.options), destination)
     }
 }
 
@@ -89,7 +108,7 @@ fn applicable_lines(lines: &[(String, String)], destination: &str) -> String {
             }
             _ if !is_active => {}
             // The value is omitted, so that hosts which differ only in their `HostName` share a run.
-            "hostname" if value != "%h" && !value.eq_ignore_ascii_case(destination) => text += "mapped\n",
+            "hostname" if !value.contains("%h") && !value.eq_ignore_ascii_case(destination) => text += LITERAL_HOSTNAME,
             "canonicalizehostname" if value != "no" => return destination.to_owned(),
             "userknownhostsfile" if value.contains('%') => return destination.to_owned(),
             _ => text += &format!("{keyword} {value}\n"),

@@ -94,13 +94,30 @@ impl KnownHosts {
         })
     }
 
+    /// Whether a key or an authority applies to `name`.
+    ///
+    /// The next search starts after the matching line. Every hashed line costs one hash per name, so a lab is searched
+    /// fastest in the order in which `ssh-config prepare` records it: by name.
+    pub fn has_key(&mut self, name: &str, config: &EffectiveConfig) -> bool {
+        let name = name.to_ascii_lowercase();
+        for file in &config.known_hosts_files {
+            let lines = self.lines(file).unwrap_or_default();
+            let found = lines.iter().position(|(names, entry)| entry.role != KeyRole::Revoked && names.contains(&name));
+            if let Some(index) = found {
+                lines.rotate_left(index + 1);
+                return true;
+            }
+        }
+        false
+    }
+
     /// The keys that `file` revokes for any name.
     pub fn revoked_keys(&mut self, file: &Path) -> Result<Vec<String>, Failure> {
         let revoked = self.lines(file)?.iter().filter(|(_, entry)| entry.role == KeyRole::Revoked);
         Ok(revoked.map(|(_, entry)| entry.key.clone()).collect())
     }
 
-    fn lines(&mut self, file: &Path) -> Result<&[(HostNames, KnownHostsEntry)], Failure> {
+    fn lines(&mut self, file: &Path) -> Result<&mut [(HostNames, KnownHostsEntry)], Failure> {
         if !self.0.contains_key(file) {
             let bytes = if file.exists() { fs::read(file) } else { Ok(Vec::new()) };
             let bytes = bytes.map_err(|error| {
@@ -108,7 +125,7 @@ impl KnownHosts {
             })?;
             self.0.insert(file.to_owned(), String::from_utf8_lossy(&bytes).lines().filter_map(parse_line).collect());
         }
-        Ok(&self.0[file])
+        Ok(self.0.get_mut(file).expect("the file has been read"))
     }
 }
 

@@ -14,6 +14,7 @@ use super::known_hosts::{self, KeyRole, KnownHosts};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::fold::fold_with_domains;
+use crate::model::HostView;
 
 /// The settings that decide where a login leads.
 const ROUTE_KEYWORDS: [&str; 4] = ["user", "port", "proxyjump", "proxycommand"];
@@ -49,6 +50,41 @@ impl<'a> PlainLogins<'a> {
     /// Whether ssh's configuration supplies the address of `name`.
     pub fn is_mapped(&mut self, name: &str) -> bool {
         self.configs.config_for(name).is_mapped
+    }
+
+    /// Those of `hosts` whose key ssh would ask about or reject, if it were given their names.
+    pub fn hosts_with_unknown_keys<'h>(&mut self, mut hosts: Vec<&'h HostView>) -> Vec<&'h HostView> {
+        hosts.sort_by_key(|host| &host.name);
+        let Some(first) = hosts.first().copied() else { return hosts };
+
+        // Asking ssh about a host may take a process, so first look for its key where the first host's belongs. If that
+        // is `[node1.example.edu]:2222`, look for node2's under `[node2.example.edu]:2222`.
+        let config = &self.configs.config_for(first.name.as_str()).effective;
+        let model = known_hosts::lookup_names(config.hostname.as_deref().unwrap_or_default(), config).remove(0);
+        let first_name = first.name.as_str().to_ascii_lowercase();
+        let first_address = first.address.to_string();
+        hosts.retain(|host| {
+            let guess = if model.contains(&first_address) {
+                model.replacen(&first_address, &host.address.to_string(), 1)
+            } else {
+                model.replacen(&first_name, host.name.as_str(), 1)
+            };
+            guess == model || !self.known_hosts.has_key(&guess, config)
+        });
+
+        hosts.retain(|host| self.lacks_key(host.name.as_str()));
+        hosts
+    }
+
+    /// Whether ssh would ask about the key of `destination`, or reject it as unknown.
+    pub fn lacks_key(&mut self, destination: &str) -> bool {
+        let group = self.configs.config_for(destination);
+        if !needs_recorded_key(&group.effective) {
+            return false;
+        }
+
+        let names = known_hosts::lookup_names(&self.configs.hostname_for(destination), &group.effective);
+        !names.iter().any(|name| self.known_hosts.has_key(name, &group.effective))
     }
 
     /// Records the keys that ssh trusts for each name under its destination too. Changes only files below `directory`.
@@ -163,6 +199,15 @@ impl<'a> PlainLogins<'a> {
 
 fn accepts_unknown_keys(config: &EffectiveConfig) -> bool {
     config.values(KEY_CHECK_KEYWORD).any(|value| matches!(value, "false" | "no" | "accept-new"))
+}
+
+/// Whether a login needs an entry in the known-hosts files. It may not if ssh has another way to verify the host.
+fn needs_recorded_key(config: &EffectiveConfig) -> bool {
+    let is_enabled = |keyword| config.values(keyword).any(|value| !matches!(value, "no" | "false" | "none" | "ask"));
+    // FreeIPA's proxy records a key when ssh connects.
+    let has_key_source = ["knownhostscommand", "verifyhostkeydns", "gssapikeyexchange"].into_iter().any(is_enabled)
+        || config.values("proxycommand").any(|command| command.contains("knownhostsproxy"));
+    !has_key_source && config.values(KEY_CHECK_KEYWORD).any(|value| matches!(value, "ask" | "true" | "yes"))
 }
 
 fn loses_settings(by_name: &EffectiveConfig, by_destination: &EffectiveConfig) -> bool {

@@ -8,13 +8,13 @@
 pub mod avoidance;
 pub mod backoff;
 pub(crate) mod checks;
+pub(crate) mod command_line;
 pub mod delays;
 pub mod evidence;
 pub mod logins;
 pub mod offer;
 pub mod queue;
 pub mod retries;
-pub(crate) mod script_position;
 pub mod similarity;
 mod slots;
 pub mod start_policy;

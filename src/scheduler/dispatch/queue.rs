@@ -23,9 +23,9 @@ use crate::model::parse::duration::format_limit;
 /// A job is delayed when its launch has crashed this often.
 const LAUNCH_CRASHES_MAX: u8 = 3;
 
-/// The daemon gives turns to only a few jobs of each shape. Delayed jobs are registered under this one, so that they
-/// take no turns from jobs that can start.
-const DELAYED_SHAPE: u64 = u64::MAX;
+/// The daemon gives turns to only a few jobs of each shape. Delayed and held jobs are registered under this one, so
+/// that they take no turns from jobs that can start.
+pub const DELAYED_SHAPE: u64 = u64::MAX;
 
 #[derive(Clone, Copy, Debug)]
 pub struct QueuedJob {
@@ -47,6 +47,8 @@ pub enum Event {
     Removed(JobId),
     /// A launch or check that was not stopped has ended without starting the job.
     LaunchEnded(JobId, LaunchResult),
+    /// `--max-running` keeps the job from starting at present. It gets no turn until that changes.
+    Held(JobId),
     /// The daemon lets these jobs ask for hosts.
     Turns(BTreeSet<JobId>),
     /// Logins that were refused may work now.
@@ -91,6 +93,7 @@ pub enum StopReason {
     LeftQueue,
     SlotNeeded,
     GroupDelayed,
+    Held,
     CredentialsChanged,
 }
 
@@ -142,6 +145,11 @@ impl Dispatcher {
             Event::Submitted(job) => self.add(now, job),
             Event::Removed(id) => self.remove(id),
             Event::LaunchEnded(id, result) => self.handle_launch_end(now, id, result),
+            Event::Held(id) => {
+                if self.launches.contains(&id) {
+                    self.stop(id, StopReason::Held);
+                }
+            }
             Event::Turns(ids) => {
                 self.assign_launches(now, &ids);
                 self.start_due_check(now);
@@ -342,6 +350,7 @@ impl fmt::Display for Decision {
             Self::Stop(StopReason::LeftQueue) => f.write_str("left the queue"),
             Self::Stop(StopReason::SlotNeeded) => f.write_str("stopped looking: other jobs get a turn"),
             Self::Stop(StopReason::GroupDelayed) => f.write_str("stopped looking: a similar job cannot start"),
+            Self::Stop(StopReason::Held) => f.write_str("stopped looking: --max-running is reached"),
             Self::Stop(StopReason::CredentialsChanged) => f.write_str("starting over: refused logins may work now"),
             Self::Delay { cause, pause } => write!(f, "delayed for {}s: {cause}", pause.as_secs()),
             Self::Release => f.write_str("no longer delayed"),

@@ -1,9 +1,6 @@
 //! Decides which jobs run the same program, so that the result of one says something about another.
 
-use super::script_position::{self, program_name};
-
-/// An argument with one of these is the real program of an interpreter.
-const SCRIPT_EXTENSIONS: [&str; 8] = ["py", "sh", "bash", "R", "jl", "pl", "m", "jar"];
+use super::command_line::{CommandLine, has_script_extension, program_name};
 
 /// The programs whose `-m` names a Python module.
 const PYTHON_LAUNCHERS: [&str; 5] = ["python", "uv", "torchrun", "accelerate", "deepspeed"];
@@ -20,21 +17,24 @@ pub fn program(command: &[String]) -> String {
 
     // Skip everything before the first Python launcher, if there is one: `sh -c 'cd run7 && python -m lab.train'` gives
     // `lab.train`. A `-m` after the script is the script's own option, so `python fit.py -m fast` gives `fit.py`.
-    let python = words.iter().position(|word| PYTHON_LAUNCHERS.contains(&program_name(word)));
+    let python = words.iter().position(|word| PYTHON_LAUNCHERS.contains(&program_name(word.as_ref())));
     let words = &words[python.unwrap_or(0)..];
-    let script = words.iter().position(|word| is_script(word));
+    let script = words.iter().position(has_script_extension);
     let module = python.and_then(|_| find_module(&words[..script.unwrap_or(words.len())]));
 
     // With a module, the script counts too, because the module may run it or read it as its configuration:
     // `python -m pdb fit.py` gives `pdbfit.py`. With no module and no script, the first word that is not an
     // interpreter, a wrapper or one of their options counts: `nice ./sim2 10` gives `sim`.
-    let file = if module.is_some() { script } else { script.or_else(|| script_position::find(words)) };
+    let file = if module.is_some() { script } else { script.or_else(|| find_target(words)) };
     let file_name = file.and_then(|index| words[index].rsplit('/').next());
     module.into_iter().chain(file_name).flat_map(str::chars).filter(|character| !character.is_ascii_digit()).collect()
 }
 
-fn is_script(word: &str) -> bool {
-    word.rsplit_once('.').is_some_and(|(_, extension)| SCRIPT_EXTENSIONS.contains(&extension))
+/// The position of what runs, where `words` has the argument of `sh -c` already split.
+fn find_target(words: &[String]) -> Option<usize> {
+    let line = CommandLine::parse(words)?;
+    let index = line.target_index()?;
+    if line.shell_code().is_some() { Some(index + find_target(&words[index..])?) } else { Some(index) }
 }
 
 fn find_module(words: &[String]) -> Option<&str> {

@@ -219,6 +219,8 @@ pub enum ExclusionReason {
     TmpFull,
     /// `mpigen` only: the user's last login there failed recently.
     LoginFailed,
+    /// `mpigen` only: ssh would ask about its key, or reject it.
+    UnknownHostKey,
     /// `ssh` only: its name does not match `[ssh] names`.
     UntrustedName,
     /// `--wait`: other requests are ahead in the queue.
@@ -251,6 +253,7 @@ impl ExclusionReason {
             Self::SshdDown => "without sshd",
             Self::TmpFull => "with a full /tmp",
             Self::LoginFailed => "with a failed login",
+            Self::UnknownHostKey => "with an unknown host key",
             Self::UntrustedName => "not in [ssh] names",
             Self::QueuedBehindOthers => "not reserved for this request",
         }
@@ -284,6 +287,7 @@ impl fmt::Display for ExclusionReason {
             Self::SshdDown => "its sshd is down",
             Self::TmpFull => "its /tmp is full",
             Self::LoginFailed => "your login failed recently; 'peermon ssh-config prepare' checks again",
+            Self::UnknownHostKey => "ssh does not know its key; 'peermon ssh-config prepare' records it",
             Self::UntrustedName => "its name does not match [ssh] names",
             Self::QueuedBehindOthers => "not needed, or reserved for an earlier request",
         };

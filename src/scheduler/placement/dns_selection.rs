@@ -90,35 +90,36 @@ impl DnsSelection {
         }
     }
 
-    /// Also allows the advertised addresses of the eligible hosts, outside [`Self::networks`].
+    /// Also allows the addresses that eligible hosts advertise outside [`Self::networks`], if users can reach them.
     ///
-    /// Users may be unable to reach a private address, so it is allowed only if no host offers a public one instead.
-    /// A public IPv6 address does not replace a private IPv4 address, because many clients lack IPv6.
-    pub fn allow_advertised_addresses(&mut self, ranking: &Ranking<'_>) {
-        let advertised: Vec<IpAddr> =
-            ranking.eligible.iter().map(|ranked| ranked.host.address.to_canonical()).collect();
+    /// A public address is allowed, a private one unless most workers have a public IPv4 address, and a VPN's never.
+    /// `known_hosts` includes those that are down, or the decision would flip at night.
+    pub fn allow_advertised_addresses(&mut self, ranking: &Ranking<'_>, known_hosts: &[HostView]) {
+        let workers: Vec<&HostView> = known_hosts.iter().filter(|host| !host.collector).collect();
+        let addressed = workers.iter().filter(|host| is_advertisable(host.address));
+        let public_count = addressed.clone().filter(|host| has_public_ipv4(host)).count();
+        let other_count = addressed.count() - public_count;
 
-        let widest = Self { networks: self.networks.clone().with_addresses(advertised.clone()), ..self.clone() };
-        let mut candidates = ranking.clone();
-        widest.exclude_unpublishable_hosts(&mut candidates);
-        let offered = candidates.eligible.iter().flat_map(|ranked| widest.addresses(ranked.host));
-        let public: Vec<IpAddr> = offered.filter(|address| !is_private(*address)).collect();
+        // The history keeps no address. If any worker is public, those known only from it count as public too, because a
+        // wrongly published address fails logins.
+        let unknown_count = workers.iter().filter(|host| host.address.is_unspecified()).count();
+        let is_public_lab = public_count > 0 && public_count + unknown_count > other_count;
 
-        let has_public_ipv4 = public.iter().any(IpAddr::is_ipv4);
-        let allowed = advertised.into_iter().filter(|address| {
-            let has_alternative = if address.is_ipv4() { has_public_ipv4 } else { !public.is_empty() };
-            !is_private(*address) || !has_alternative
+        let advertised = ranking.eligible.iter().map(|ranked| ranked.host.address.to_canonical());
+        let allowed = advertised.filter(|address| match AddressScope::of(*address) {
+            AddressScope::Public => true,
+            AddressScope::Private => !is_public_lab,
+            AddressScope::Shared => false,
         });
         self.networks = self.networks.clone().with_addresses(allowed);
     }
 
-    /// Limits the name to IPv4 unless most eligible hosts have distinct IPv6 addresses, and excludes the hosts that this
-    /// leaves without an address. Dual-stack clients prefer IPv6, so a few AAAA records would get all their logins.
+    /// Limits the name to IPv4 if the eligible hosts have fewer distinct IPv6 than IPv4 addresses. Dual-stack clients
+    /// prefer IPv6, so a few AAAA records would get all their logins.
     pub fn omit_rare_ipv6(&mut self, ranking: &mut Ranking<'_>) {
-        // Daemons that share their addresses count as one host.
-        let hosts: BTreeSet<Vec<IpAddr>> = ranking.eligible.iter().map(|ranked| self.addresses(ranked.host)).collect();
-        let ipv6_addresses: BTreeSet<&IpAddr> = hosts.iter().flatten().filter(|address| address.is_ipv6()).collect();
-        if ipv6_addresses.len() * 2 <= hosts.len() {
+        let addresses = ranking.eligible.iter().flat_map(|ranked| self.addresses(ranked.host));
+        let (ipv4, ipv6): (BTreeSet<_>, BTreeSet<_>) = addresses.partition(IpAddr::is_ipv4);
+        if ipv6.len() < ipv4.len() {
             self.families = AddressFamilies::V4;
             self.exclude_unpublishable_hosts(ranking);
         }
@@ -241,12 +242,29 @@ impl DnsSelection {
     }
 }
 
-/// Whether `address` is not routed on the internet (RFC 1918, RFC 6598 and RFC 4193).
-fn is_private(address: IpAddr) -> bool {
-    match address {
-        IpAddr::V4(v4) => v4.is_private() || matches!(v4.octets(), [100, 64..=127, ..]),
-        IpAddr::V6(v6) => v6.is_unique_local(),
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum AddressScope {
+    Public,
+    /// RFC 1918 and RFC 4193.
+    Private,
+    /// 100.64.0.0/10 (RFC 6598), which VPNs such as Tailscale use.
+    Shared,
+}
+
+impl AddressScope {
+    fn of(address: IpAddr) -> Self {
+        match address {
+            IpAddr::V4(v4) if matches!(v4.octets(), [100, 64..=127, ..]) => Self::Shared,
+            IpAddr::V4(v4) if v4.is_private() => Self::Private,
+            IpAddr::V6(v6) if v6.is_unique_local() => Self::Private,
+            IpAddr::V4(_) | IpAddr::V6(_) => Self::Public,
+        }
     }
+}
+
+fn has_public_ipv4(host: &HostView) -> bool {
+    let mut addresses = host.addresses.iter().chain([&host.address]);
+    addresses.any(|address| address.is_ipv4() && AddressScope::of(*address) == AddressScope::Public)
 }
 
 /// How many of `hosts`, which are in cost order, the name gets.
@@ -402,6 +420,25 @@ mod tests {
         let chosen = selection(count).choose(&policy, &ranking.eligible, &published);
         let expected = expected.iter().map(|number| format!("h{number}")).collect();
         assert_eq!(names(&chosen), expected, "{loads:?} {published:?}");
+    }
+
+    #[test]
+    fn forgotten_addresses_do_not_make_a_lab_private() {
+        let host_at = |number, address: IpAddr| HostView { address, addresses: vec![address], ..host(number, 0.0) };
+        let private = host_at(2, [10, 0, 0, 2].into());
+        let forgotten = [3, 4].map(|number| host_at(number, [0, 0, 0, 0].into()));
+        let is_private_allowed = |running: &[HostView]| {
+            let mut selection = DnsSelection {
+                networks: NetworkList::default().with_addresses([[172, 16, 0, 1].into()]),
+                ..selection(1)
+            };
+            let ranking = rank(running, &SelectionCriteria::unfiltered(POLICY), 1);
+            selection.allow_advertised_addresses(&ranking, &[running, &forgotten].concat());
+            !selection.addresses(&private).is_empty()
+        };
+
+        assert!(is_private_allowed(std::slice::from_ref(&private)));
+        assert!(!is_private_allowed(&[private.clone(), host(1, 0.0)]));
     }
 
     #[test]

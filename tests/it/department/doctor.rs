@@ -6,12 +6,16 @@ use serde_json::Value;
 use super::run;
 use crate::support::department;
 
-/// The result of the check `seeds`, if these are the seeds and none responds. The name `deleted` does not resolve.
+/// The result of the check `seeds`, if these are the seeds and only `ash` responds. The name `deleted` does not resolve.
 fn check_silent_seeds(seeds: &[&str]) -> Value {
     let mut state = department::state();
     let peer = state.table.hosts.iter().find(|host| host.name.short() == "ash").unwrap();
     let silent_seed = |seed: &&str| {
-        let state = if *seed == "deleted" { SeedState::Unresolved } else { SeedState::Silent };
+        let state = match *seed {
+            "ash" => SeedState::Answers,
+            "deleted" => SeedState::Unresolved,
+            _ => SeedState::Silent,
+        };
         SeedFinding { machine: format!("{seed}:1288"), state }
     };
     state.checkup = Some(Checkup {
@@ -65,4 +69,12 @@ fn running_seed_reveals_the_firewall() {
         assert_eq!(result["verdict"], "FAIL", "{result}");
         assert!(result["says"].as_str().unwrap().contains("port 1289 are blocked"), "{result}");
     }
+}
+
+/// This host and ash may both have missed a key change.
+#[test]
+fn advice_does_not_spread_retired_key() {
+    let result = check_silent_seeds(&["ash", "oak"]).to_string();
+    assert!(result.contains("run on a HOST that has the current key"), "{result}");
+    assert!(!result.contains("run on this host"), "{result}");
 }

@@ -1,9 +1,10 @@
 //! Which networks and address families are published. The known network is 10.0.0.0/24.
 
 use peermon::facts::mark_sshd_missing;
-use peermon::model::{HostView, NetworkList};
+use peermon::model::{HostState, HostView, NetworkList};
 use peermon::os::net::addresses::interface_subnets;
 
+use crate::command::check_failure;
 use crate::rows::with_facts;
 use crate::support::dns_update::{Updater, host_at, lab_host};
 use crate::support::fake_name_server::{Behavior, FakeServer};
@@ -42,19 +43,49 @@ fn check_published(hosts: &[HostView], options: &str, expected: &[&str]) {
 
 #[test]
 fn idle_host_in_other_subnet_is_published() {
-    for prefixes in [PUBLIC, PRIVATE, SHARED] {
+    for prefixes in [PUBLIC, PRIVATE] {
         let address = distant(prefixes, 2);
         check_published(&[lab_host(1, 30.0), host_at(2, 0.0, &[&address])], "-n 1", &[&address]);
     }
 }
 
 #[test]
-fn distant_private_address_yields_to_public_one() {
-    let public = distant(PUBLIC, 1);
-    for prefixes in [PRIVATE, SHARED, UNIQUE_LOCAL] {
-        let hosts = [host_at(1, 30.0, &[&public]), host_at(2, 0.0, &[&distant(prefixes, 2)]), lab_host(3, 0.0)];
-        check_published(&hosts, "--family both", &["10.0.0.3", &public]);
+fn one_public_host_displaces_no_private_ones() {
+    let private = [distant(PRIVATE, 2), distant(PRIVATE, 3)];
+    let hosts =
+        [host_at(1, 30.0, &[&distant(PUBLIC, 1)]), host_at(2, 0.0, &[&private[0]]), host_at(3, 0.0, &[&private[1]])];
+    check_published(&hosts, "-n 2", &[&private[0], &private[1]]);
+}
+
+#[test]
+fn public_lab_omits_distant_private_host() {
+    let public = [1, 2, 3].map(|number| distant(PUBLIC, number));
+    for prefixes in [PRIVATE, UNIQUE_LOCAL] {
+        // The host's second address is in a known network, as that of Docker's bridge may be.
+        let mut hosts = vec![host_at(4, 0.0, &[&distant(prefixes, 4), "10.0.0.99"]), lab_host(5, 0.0)];
+        hosts.extend((1..).zip(&public).map(|(number, address)| host_at(number, 30.0, &[address])));
+        check_published(&hosts, "--family both", &["10.0.0.5", &public[0], &public[1], &public[2]]);
+
+        for host in &mut hosts[2..] {
+            host.state = HostState::Left;
+        }
+        check_published(&hosts, "--family both", &["10.0.0.5"]);
     }
+}
+
+#[test]
+fn vpn_addresses_need_only_network() {
+    let address = distant(SHARED, 2);
+    let hosts = vec![host_at(2, 0.0, &[&address, "10.0.0.2"])];
+    let updater = Updater::with_hosts(hosts.clone());
+    updater.set_keyed_hosts(hosts.clone());
+    let server = FakeServer::start(Behavior::correct());
+    let outcome = updater.run(&format!("--zone lab.test --server {}", server.address));
+    check_failure(&outcome, 4, "1 in other networks", "--only-network");
+
+    check_published(&hosts, "--only-network 10.0.0", &["10.0.0.2"]);
+    check_published(&hosts, "--only-network 100.64.0.0/10", &[&address]);
+    check_published(&[hosts[0].clone(), lab_host(1, 30.0)], "", &["10.0.0.1"]);
 }
 
 #[test]
@@ -97,6 +128,10 @@ fn rare_ipv6_addresses_are_omitted() {
     check_published(&[dual_stack(1), lab_host(2, 0.0), lab_host(3, 0.0)], "", &ipv4);
     check_published(&[dual_stack(1), lab_host(2, 0.0), lab_host(3, 0.0), ipv6_only(4)], "", &ipv4);
 
+    // The second room's IPv6 subnet is not known.
+    let in_second_room = host_at(3, 0.0, &["10.0.0.3", &distant(PUBLIC_IPV6, 3)]);
+    check_published(&[dual_stack(1), dual_stack(2), in_second_room], "", &ipv4);
+
     let with_equal_bridge = |number| host_at(number, 0.0, &[&format!("10.0.0.{number}"), "2001:db8:1::1"]);
     check_published(&[1, 2, 3].map(with_equal_bridge), "", &ipv4);
 }
@@ -104,7 +139,7 @@ fn rare_ipv6_addresses_are_omitted() {
 #[test]
 fn common_or_requested_ipv6_is_published() {
     let hosts = [dual_stack(1), dual_stack(2), lab_host(3, 0.0), lab_host(4, 0.0)];
-    check_published(&hosts[..3], "", &["10.0.0.1", "10.0.0.2", "10.0.0.3", "2001:db8:1::1", "2001:db8:1::2"]);
+    check_published(&hosts[..2], "", &["10.0.0.1", "10.0.0.2", "2001:db8:1::1", "2001:db8:1::2"]);
     check_published(&hosts[1..], "--family both", &["10.0.0.2", "10.0.0.3", "10.0.0.4", "2001:db8:1::2"]);
     check_published(&hosts[1..], "--family 6", &["2001:db8:1::2"]);
 

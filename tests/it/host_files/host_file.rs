@@ -98,6 +98,7 @@ fn run_on_private_tmpfs(setup_script: &str) -> Option<(Outcome, String)> {
     );
     let mut unshare =
         sandbox.program("unshare", if geteuid().is_root() { "--mount" } else { "--mount --map-root-user" });
+    sandbox.accept_unknown_host_keys(&mut unshare);
     unshare.args(["sh", "-c", &script, "sh"]).arg(executable).args([
         "mpigen",
         "-I",

@@ -319,5 +319,5 @@ fn host_file_follows_login_rules() {
 
     let outcome = sandbox.run_against(&FakeDaemon::with_hosts(hosts), "mpigen -n 3 --format slurm -");
     assert_eq!(outcome.stdout, "c\nb\n");
-    assert!(outcome.stderr.contains("b recently refused your login"), "{outcome:?}");
+    assert!(outcome.stderr.contains("b (with a failed login)"), "{outcome:?}");
 }

@@ -4,4 +4,5 @@ mod deepspeed;
 mod host_file;
 mod host_file_fit;
 mod host_names;
+mod logins;
 mod mpigen;

@@ -411,7 +411,9 @@ fn host_file_can_be_written_to_inherited_descriptor() {
         }
         fs::write(sandbox.home.path().join("seen"), "").unwrap();
         let script = script.replace("MPIGEN", &mpigen);
-        let outcome: Outcome = sandbox.program("bash", "-c").arg(&script).output().unwrap().into();
+        let mut bash = sandbox.program("bash", "-c");
+        sandbox.accept_unknown_host_keys(&mut bash);
+        let outcome: Outcome = bash.arg(&script).output().unwrap().into();
         assert_eq!((outcome.stdout, outcome.code), (expected, Some(0)), "{script}: {}", outcome.stderr);
     }
 }

@@ -8,6 +8,8 @@ mod fixture;
 mod gpus;
 mod listing;
 mod local;
+mod max_running;
+mod mpi;
 mod queue;
 mod ranks;
 mod results;

@@ -1,6 +1,7 @@
 //! A failed job never looks like a success: batches, damaged records, wrong clocks and partial reruns.
 
 use std::fs;
+use std::io::Read;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -127,7 +128,7 @@ fn wait_all_ignores_handled_failures() {
     let user = User::new();
     for command in ["jobs ID", "cancel ID"] {
         let id = user.finish_job("shown", "false");
-        user.expect(0, &command.replace("ID", &id));
+        user.expect_on_terminal(0, &command.replace("ID", &id));
         user.expect(0, "wait --all");
     }
 
@@ -142,6 +143,34 @@ fn wait_all_ignores_handled_failures() {
     let lost = user.lose_job("dismissed");
     user.expect(0, &format!("cancel --force {lost}"));
     user.expect(0, "wait --all");
+}
+
+#[test]
+fn failure_that_a_script_has_read_counts() {
+    let user = User::new();
+    let id = user.finish_job("fit", "false");
+    user.expect(0, &format!("jobs {id}"));
+    user.expect(0, &format!("jobs --json {id}"));
+    user.expect(1, "wait --all");
+}
+
+#[test]
+fn failed_jobs_show_what_they_share() {
+    let user = User::new();
+    for (rate, seed) in [("0.1", "1"), ("0.1", "2"), ("1.0", "1"), ("1.0", "2")] {
+        let mut command = user.0.command("run --detach --name grid");
+        user.finish_submission(command.args(["sh", "-c", "test $2 = 0.1", "fit", "--lr", rate, "--seed", seed]));
+    }
+
+    let terminal = nix::pty::openpty(None, None).unwrap();
+    expect_exit(0, user.0.hosts[0].job_command("logs --failed").stdout(terminal.slave));
+    let mut logs = String::new();
+    // A terminal reports an error instead of the end of its output.
+    let _ = fs::File::from(terminal.master).read_to_string(&mut logs);
+
+    for output in [logs, user.expect(0, "jobs --failed").stdout] {
+        assert_eq!(output.matches("--lr 1.0 --seed").count(), 2, "{output}");
+    }
 }
 
 #[test]

@@ -9,7 +9,16 @@ const OCCUPY: &str = "submit --gpu 1 -- sh -c 'touch busy; until [ -e go ]; do s
 #[test]
 fn sweep_runs_each_version() {
     let cluster = Cluster::start(&[1]);
-    let commands = ["bash job.sh", "./job.sh", "nice sh -o errexit job.sh", "env A=1 ./job.sh", "-n 1 ./job.sh"];
+    let commands = [
+        "bash job.sh",
+        "./job.sh",
+        "nice sh -o errexit job.sh",
+        "env A=1 ./job.sh",
+        "-n 1 ./job.sh",
+        "timeout 1.5h bash job.sh",
+        "timeout -s KILL 2h ./job.sh",
+        "env -u A -C . bash job.sh",
+    ];
     bash(&cluster, OCCUPY);
 
     for (value, command) in (1..).zip(commands) {
@@ -20,7 +29,7 @@ fn sweep_runs_each_version() {
         bash(&cluster, &script);
     }
 
-    assert_eq!(bash(&cluster, "rm job.sh; touch go; peermon wait sweep; cat out.*").stdout, "1\n2\n3\n4\n5\n");
+    assert_eq!(bash(&cluster, "rm job.sh; touch go; peermon wait sweep; cat out.*").stdout, "1\n2\n3\n4\n5\n6\n7\n8\n");
 }
 
 #[test]
@@ -65,15 +74,70 @@ fn interactive_shell_reads_its_startup_file() {
 }
 
 #[test]
-fn retry_keeps_script_and_rerun_reads_it() {
+fn retry_keeps_script_and_rerun_asks() {
     let cluster = Cluster::start(&[0]);
     let script = r#"
         echo 'echo first >>runs; echo "echo second >>runs" >job.sh; exit 1' >job.sh
         submit --name fit --retries 1 bash job.sh >id
-        ! peermon wait fit
-        peermon wait $(peermon rerun fit)
-        cat runs"#;
-    assert_eq!(bash(&cluster, script).stdout, "first\nfirst\nsecond\n");
+        submit --name other false >id
+        peermon wait --all || peermon rerun --failed || [ $? = 1 ]"#;
+    let refusal = bash(&cluster, script);
+    assert!(refusal.stdout.is_empty() && refusal.stderr.contains("job.sh has changed"), "{refusal:?}");
+
+    let script = "peermon rerun fit --script saved >id
+        peermon wait fit || peermon rerun fit --script current >id
+        peermon wait fit; cat runs";
+    assert_eq!(bash(&cluster, script).stdout, "first\n".repeat(4) + "second\n");
+}
+
+#[test]
+fn unchanged_or_deleted_script_is_rerun() {
+    let cluster = Cluster::start(&[0]);
+    let script = r#"
+        printf '#!/bin/bash\necho ${BASH_SOURCE[0]} >>runs; exit 1\n' >job.sh; chmod +x job.sh
+        submit --name fit ./job.sh >id
+        peermon wait fit || peermon rerun fit >id
+        rm job.sh
+        peermon wait fit || peermon rerun fit >id
+        peermon wait fit || cat runs"#;
+    assert_eq!(bash(&cluster, script).stdout, "./job.sh\n".repeat(3));
+}
+
+#[test]
+fn script_that_finds_its_directory_is_saved() {
+    let cluster = Cluster::start(&[1]);
+    let script = format!(
+        r#"{OCCUPY}
+        mkdir code
+        cat >code/job.sh <<'END'
+# BASH_SOURCE is this file.
+echo "$(dirname "${{BASH_SOURCE[0]}}")" $BASH_SOURCE ${{BASH_SOURCE%/*}} ${{BASH_SOURCE[0]##*/}} ${{BASH_SOURCE:-$0}}
+[[ ${{BASH_SOURCE[0]}} == "$0" ]] && echo main
+END
+        bash code/job.sh >expected
+        submit --gpu 1 --name fit --log out bash code/job.sh >id
+        echo 'echo later' >code/job.sh; touch go
+        peermon wait fit; diff expected out"#
+    );
+    bash(&cluster, &script);
+}
+
+#[test]
+fn quoted_bash_source_is_left_alone() {
+    let cluster = Cluster::start(&[0]);
+    let script = r#"
+        cat >quotes.sh <<'END'
+echo 'ROOT=$(dirname "${BASH_SOURCE[0]}")'
+END
+        cat >document.sh <<'END'
+cat <<'TEXT'
+ROOT=$(dirname "${BASH_SOURCE[0]}")
+TEXT
+END
+        for name in quotes document; do
+            peermon wait $(submit --log $name.out bash $name.sh); cat $name.out
+        done"#;
+    assert_eq!(bash(&cluster, script).stdout, "ROOT=$(dirname \"${BASH_SOURCE[0]}\")\n".repeat(2));
 }
 
 #[test]
@@ -81,16 +145,30 @@ fn script_that_needs_its_file_must_not_change() {
     let cluster = Cluster::start(&[1]);
     let script = format!(
         r#"{OCCUPY}
-        echo 'echo ${{BASH_SOURCE[0]}} >>runs' | tee kept.sh >changed.sh
-        printf 'echo large >>runs\n#%070000d\n' 0 >large.sh
-        for name in kept changed large; do submit --gpu 1 --name $name bash $name.sh >id; done
-        echo true >>changed.sh; touch go
+        echo 'echo ${{BASH_SOURCE[@]}} >>runs' | tee kept.sh >changed.sh
+        printf 'echo large >>runs\n#%01100000d\n' 0 | tee large.sh >tail.sh
+        for name in kept changed large tail; do submit --gpu 1 --name $name bash $name.sh >id; done
+        echo true >>changed.sh; sed -i 's/0$/1/' tail.sh; touch go
         peermon wait kept large
-        peermon wait changed || sort runs"#
+        peermon wait changed tail || sort runs"#
     );
     let outcome = bash(&cluster, &script);
     assert_eq!(outcome.stdout, "kept.sh\nlarge\n");
     assert!(outcome.stderr.contains("changed.sh has changed"), "{outcome:?}");
+
+    for option in ["", "--script saved"] {
+        let refusal = bash(&cluster, &format!("peermon rerun changed {option} || [ $? = 1 ]"));
+        assert!(refusal.stdout.is_empty() && refusal.stderr.contains("--script current"), "{refusal:?}");
+    }
+    bash(&cluster, "peermon wait $(peermon rerun changed --script current)");
+}
+
+/// The stand-in for zsh shows its arguments.
+#[test]
+fn other_shells_read_the_file() {
+    let cluster = Cluster::start(&[0]);
+    let script = "ln -s /bin/echo zsh; echo true >job.sh; peermon wait $(submit --log out ./zsh job.sh); cat out";
+    assert_eq!(bash(&cluster, script).stdout, "job.sh\n");
 }
 
 #[test]

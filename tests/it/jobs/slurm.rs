@@ -82,6 +82,17 @@ fn input_of_detached_job_is_refused() {
     }
 }
 
+#[test]
+fn interpreter_without_script_is_refused() {
+    let cluster = Cluster::start(&[0]);
+    for command in ["bash", "nice sh -s 1", "bash -l", "python3", "python3 - 1"] {
+        let outcome = bash(&cluster, &format!("submit {command} <<END || [ $? = 125 ]\necho hello\nEND"));
+        assert_eq!(outcome.stdout, "", "{command}");
+        assert_mentions(&outcome, "would run nothing");
+    }
+    bash(&cluster, "ln -s /bin/true julia; peermon wait $(submit ./julia) $(submit bash --version)");
+}
+
 /// On a busy host, a shell may close its copy of a pipeline's pipe long after it has started the commands.
 #[test]
 fn input_is_refused_if_the_shell_is_slow() {
@@ -180,52 +191,80 @@ fn mention_of_batch_variable_is_no_guard() {
         "echo [ $SLURM_SUBMIT_DIR ]",
         "true test $SLURM_SUBMIT_DIR",
         "env SLURM_SUBMIT_DIR=${SLURM_SUBMIT_DIR} true",
+        "is_batch=${SLURM_JOB_ID:+1}",
     ] {
         let outcome = advice(&cluster, &format!("#SBATCH -t 5\n{line}\ncd $SLURM_SUBMIT_DIR\n"), "bash job.sh");
-        assert!(outcome.stderr.contains("uses $SLURM_SUBMIT_DIR, which"), "{line}: {outcome:?}");
+        assert!(outcome.stderr.contains("$SLURM_SUBMIT_DIR, which"), "{line}: {outcome:?}");
     }
 }
 
 #[test]
-fn batch_variable_may_be_an_unused_default() {
+fn quote_ends_batch_variable() {
     let cluster = Cluster::start(&[0]);
-    let script = "#SBATCH -t 5\necho ${1:-${SEED:-${SLURM_ARRAY_TASK_ID}}}\ntrue --redshift --shift shift.py\n";
-    for arguments in ["bash job.sh 3", "--env SEED=3 bash job.sh"] {
-        assert_eq!(advice(&cluster, script, arguments).stdout, "3\n", "{arguments}");
-    }
-    for arguments in ["bash job.sh", "bash job.sh ''"] {
-        assert_mentions(&advice(&cluster, script, arguments), "uses $SLURM_ARRAY_TASK_ID");
-    }
-    assert_mentions(&advice(&cluster, "#SBATCH -t 5\necho ${1:-0} $SLURM_A\n", "bash job.sh 3"), "uses $SLURM_A");
+    let script = "#SBATCH -a 1-3\nseq 5 7 | sed -n \"$SLURM_ARRAY_TASK_ID\"p\n";
+    assert_eq!(advice(&cluster, script, "--env SLURM_ARRAY_TASK_ID=2 bash job.sh").stdout, "6\n");
 }
 
 #[test]
-fn unrelated_shift_or_function_keeps_arguments() {
+fn argument_does_not_hide_batch_variable() {
+    let cluster = Cluster::start(&[0]);
+    assert_mentions(&advice(&cluster, "#SBATCH -t 5\necho ${1:-$SLURM_A}\n", "bash job.sh 3"), "uses $SLURM_A");
+}
+
+#[test]
+fn unmet_need_is_refused() {
+    let cluster = Cluster::start(&[1]);
+    bash(&cluster, "mkdir run1");
+    let path = cluster.directory.path().join("job.sh").display().to_string();
+    for (lines, hint, remedy) in [
+        ("#SBATCH --array=1-3", "--env SLURM_ARRAY_TASK_ID=INDEX", "--env SLURM_ARRAY_TASK_ID=2"),
+        ("#PBS -J 1-3", "--env PBS_ARRAY_INDEX=INDEX", "--env PBS_ARRAY_INDEX=2"),
+        ("#SBATCH --gres=gpu:1 -c 999", "add --gpu 1, or --gpu 0", "--gpu 1"),
+        ("#PBS -l select=1:ngpus=1", "add --gpu 1, or --gpu 0", "--gpu 0"),
+        ("#SBATCH --chdir=run1", &format!("add --chdir run1, and give the script as {path}"), "--chdir run1"),
+    ] {
+        let script = format!("{lines}\necho ran\n");
+        for command in ["bash job.sh", "timeout -s KILL 1.5h bash -o errexit job.sh"] {
+            let outcome = advice(&cluster, &script, command);
+            assert_eq!(outcome.stdout, "", "{lines}");
+            let (_, given_hint) = outcome.stderr.split_once("hint: ").unwrap();
+            assert!(given_hint.contains(hint) && !given_hint.contains(';'), "{outcome:?}");
+        }
+        assert_eq!(advice(&cluster, &script, &format!("{remedy} bash {path}")).stdout, "ran\n", "{lines}");
+    }
+}
+
+#[test]
+fn other_requests_only_get_advice() {
     let cluster = Cluster::start(&[0]);
     for lines in [
-        "log() { :; }\necho ${1:-$SLURM_A}",
-        "seed=${1:-$SLURM_A}; shift\necho $seed",
-        "shift=0.5\ntrue --mode shift 'print()' # night shift\necho ${1:-$SLURM_A}",
-        "# Fit the loss function on the night shift\necho ${1:-$SLURM_A}",
+        "#SBATCH -c 999 --mem=9T -t 5",
+        "#SBATCH -D . --gres=gpu:0",
+        "#SBATCH -t 5\ntrue\n#SBATCH --gres=gpu:1 --array=1-3",
+        "#SBATCH -t 5\n# srun a.out $SLURM_A\ntrue srun.log",
+        "#SBATCH -t 5\n[ -z \"$SLURM_JOB_ID\" ] || srun a.out",
     ] {
-        assert_eq!(advice(&cluster, &format!("#SBATCH -t 5\n{lines}\n"), "bash job.sh 3").stdout, "3\n", "{lines}");
+        assert_eq!(advice(&cluster, &format!("{lines}\necho ran\n"), "bash job.sh").stdout, "ran\n", "{lines}");
     }
 }
 
 #[test]
-fn other_argument_does_not_hide_batch_variable() {
+fn srun_is_refused() {
     let cluster = Cluster::start(&[0]);
-    for lines in [
-        "shift\necho ${1:-$SLURM_A}",
-        "shift||exit\necho ${1:-$SLURM_A}",
-        "show() { echo ${1:-$SLURM_A}; }\nshift\nshow \"$@\"",
-        "case $1 in\n-v) shift;;\nesac\necho ${1:-$SLURM_A}",
-        "if true; then shift; fi; echo ${1:-$SLURM_A}",
-        "show() { echo ${1:-$SLURM_A}; }\nshow",
-        "function show {\ntrue || { exit; }\necho ${1:-$SLURM_A}\n}\ntrap show EXIT",
-    ] {
-        assert_mentions(&advice(&cluster, &format!("#SBATCH -t 5\n{lines}\n"), "bash job.sh 3"), "uses $SLURM_A");
+    for line in ["srun x | tee log", "srun x &", "true;/usr/bin/srun x"] {
+        assert_mentions(&advice(&cluster, &format!("#SBATCH -t 5\nexit\n{line}\n"), "bash job.sh"), "uses srun, which");
     }
+}
+
+#[test]
+fn zero_gpus_reserve_none() {
+    let cluster = Cluster::start(&[0]);
+    let script = r#"
+        printf '#SBATCH --gres=gpu:1\necho "[$PEERMON_GPUS]" >>runs; exit 1\n' >job.sh
+        submit --name fit --gpu 0 bash job.sh >id
+        peermon wait fit || peermon rerun fit --gpu 0 --script current >id
+        peermon wait fit || cat runs"#;
+    assert_eq!(bash(&cluster, script).stdout, "[]\n[]\n");
 }
 
 /// Writes `job.sh`, which is not executable, and returns what `peermon run ARGUMENTS` says about it.
@@ -245,10 +284,10 @@ fn suggested_command_applies_the_directives() {
     let cluster = Cluster::start(&[1]);
     let script = "#!/bin/bash\n#SBATCH --gres=gpu:1 -J \"it's me\" # a comment\n#SBATCH -N1 -c 1 -t 5 -w node[1-2],other\n\
                   #SBATCH -o %x.out -D sub\necho $PEERMON_GPUS $PEERMON_CPUS $WORD \"$1\"\n";
-    assert_eq!(advice(&cluster, script, "bash job.sh runs").stdout, "runs\n");
+    assert_eq!(advice(&cluster, script, "--gpu 0 --chdir . bash job.sh runs").stdout, "runs\n");
+    assert_mentions(&advice(&cluster, script, "--gpu 0 --chdir . job.sh"), "use ./job.sh");
     let outcome = advice(&cluster, script, "--env WORD=word job.sh 'a  b'");
     assert_mentions(&outcome, "#SBATCH lines of job.sh have no effect");
-    assert_mentions(&outcome, "use ./job.sh");
     // Only a terminal is shown the value.
     assert_mentions(&outcome, "WORD=VALUE");
     let command = suggested_command(&outcome).replace("VALUE", "word");
@@ -266,7 +305,10 @@ fn directives_are_translated() {
         ("#SBATCH --gres=gpu:a100:2,scratch:9 --cpus-per-gpu=4 --mem-per-gpu=8G", "--gpu 2xa100 --cpus 8 --memory 16G"),
         ("#SBATCH --ntasks-per-node=2 --gpus-per-task=1", "--cpus 2 --gpu 2 --env OMP_NUM_THREADS=1"),
         ("#SBATCH --nodes=2 --gpus=4", "-n 2 --gpu 2"),
-        ("#SBATCH --nodes=2 --gpus=4\nexit\nmpirun -np 2 a.out", "--gpu 2"),
+        ("#SBATCH --nodes=2 --gpus=4\nexit\nmpirun -np 2 a.out", "-n 2 --gpu 2 --mpi"),
+        ("#SBATCH -N 3 --ntasks-per-node=2\nexit\nmpirun a.out", "-n 3 --cpus 2 --mpi"),
+        ("#SBATCH -n 2 -c 3\nexit\nmpirun a.out", "--cpus 6 --mpi --env OMP_NUM_THREADS=3"),
+        ("#PBS -l nodes=2:ppn=4\nexit\nmpirun a.out", "-n 2 --cpus 4 --mpi"),
         ("#SBATCH -o %x-%4j.%%a", "--log %x-%j.%%a --detach"),
         ("#PBS -o logs/", "--log logs/%x.o%j --detach"),
         ("#PBS -o .", "--log ./%x.o%j --detach"),
@@ -289,7 +331,10 @@ fn advice_fits_the_directives() {
         ("-N 2 --ntasks-per-node=3", "echo $SLURM_NTASKS", "$SLURM_NTASKS is not set: use 6\n"),
         ("-n 4 -c 2", "srun a.out", "use mpirun -np 4\n"),
         ("-n 4 -c 2", "time mpirun a.out", "use mpirun -np 4\n"),
-        ("-N 2", "mpirun -np 2 a.out", "host file"),
+        ("-N 2", "srun a.out", "add --mpi and use mpirun\n"),
+        ("-N 2 -n 4 -c 2", "mpirun a.out", "use mpirun -np 4 -N 2 (MPICH: -ppn 2)\n"),
+        ("-N 2 -n 6 -c 2", "mpirun -np 6 a.out", "use mpirun -np 6 -N 3"),
+        ("--array=1-40%6", "true", "--max-running"),
         ("-N 2", "true", "on every host"),
         ("-o %N.out", "true", "%N.out has no equivalent"),
     ] {
@@ -309,7 +354,7 @@ fn mpirun_needs_rank_count() {
         ("# mpirun a.out", false),
     ] {
         let outcome = advice(&cluster, &format!("exit\n{line}\n"), "--cpus 1 sh job.sh");
-        assert_eq!(outcome.stderr.contains("mpirun -np 1"), is_reported, "{line}: {outcome:?}");
+        assert_eq!(outcome.stderr.contains("add --mpi"), is_reported, "{line}: {outcome:?}");
     }
 }
 

@@ -10,7 +10,7 @@ use peermon::model::{HistoryQuery, HostState, HostView, NetworkList, Timestamp};
 use peermon::scheduler::placement::dns_selection::{AddressFamilies, DnsSelection};
 use peermon::scheduler::placement::{Policy, SelectionCriteria, rank};
 
-use crate::command::{Sandbox, check_failure, run_against};
+use crate::command::{check_failure, run_against};
 use crate::fake_daemon::{Behavior, FakeDaemon, table};
 use crate::rows::{host, host_with_load};
 
@@ -61,35 +61,24 @@ fn host_file_keeps_last_host_without_sshd() {
 
     let outcome = run_against(&daemon, "mpigen -I --exclude node2 -").expect_success();
     assert!(outcome.stdout.trim() == lab()[0].address.to_string() && outcome.stderr.contains("sshd"), "{outcome:?}");
-    assert_eq!(run_against(&daemon, "mpigen -I --exclude node2 --strict -").code, Some(4));
+}
+
+#[test]
+fn host_file_lists_lab_without_any_sshd() {
+    let hosts = ["node1", "node2", "node3"].map(|name| HostView { further: lab().remove(0).further, ..host(name) });
+    let daemon = FakeDaemon::with_hosts(hosts.to_vec());
+
+    for options in ["-n 20", "-n 3 --strict"] {
+        let outcome = run_against(&daemon, &format!("mpigen -I {options} -")).expect_success();
+        assert_eq!(outcome.stdout.lines().count(), 3, "{outcome:?}");
+        assert!(outcome.stderr.contains("sense.checks.sshd"), "{outcome:?}");
+    }
 }
 
 #[test]
 fn host_file_waits_for_host_with_sshd() {
     let outcome = run_against(&remote_lab(), "mpigen -I --where load<1 --wait=1 -");
     assert!(outcome.code == Some(4) && outcome.stderr.contains("1 without sshd"), "{outcome:?}");
-}
-
-#[test]
-fn host_file_omits_refusing_host() {
-    let hosts = ["node1", "node2", "node3", "node4"].map(|name| host_with_load(name, 0.0, 4, 8));
-    let daemon = FakeDaemon::with_hosts(hosts.to_vec());
-    let sandbox = Sandbox::new();
-    let refusals = sandbox.home.path().join(".local/state/peermon/refused");
-    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
-    std::fs::create_dir_all(&refusals).unwrap();
-    let refuse = |host: &HostView| std::fs::write(refusals.join(host.id.as_u64().to_string()), now.to_string());
-
-    refuse(&host_with_load("elsewhere9", 0.0, 4, 8)).unwrap();
-    refuse(&hosts[1]).unwrap();
-    let one = sandbox.run_against(&daemon, "mpigen -I -n 20 -").expect_success();
-    assert!(one.stdout.lines().count() == 3 && !one.stdout.contains(&hosts[1].address.to_string()), "{one:?}");
-    assert!(one.stderr.contains("omitted node2") && one.stderr.contains("ssh-config prepare"), "{one:?}");
-
-    // If a key was not loaded, a submission gives up after two hosts.
-    refuse(&hosts[2]).unwrap();
-    let all = sandbox.run_against(&daemon, "mpigen -I -n 20 -").expect_success();
-    assert!(all.stdout.lines().count() == 4 && all.stderr.contains("refused your login"), "{all:?}");
 }
 
 #[test]

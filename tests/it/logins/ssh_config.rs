@@ -12,7 +12,7 @@ use peermon::model::HostView;
 use peermon::wire::client::Placement;
 
 use crate::command::{Outcome, Sandbox, check_failure};
-use crate::fake_daemon::FakeDaemon;
+use crate::fake_daemon::{Behavior, FakeDaemon, table};
 use crate::rows::{host, host_with_load, stray_load_lab};
 use crate::skip;
 
@@ -401,6 +401,40 @@ fn alias_connection_records_exactly_one_pending_job() {
     let outcome = home.run_ssh(&daemon, args);
     assert!(outcome.stderr.contains("connect to host 127.0.0.1 port 1"), "{outcome:?}");
     assert_eq!(daemon.placements(), [Placement { id: row.id, count: 1 }]);
+}
+
+#[test]
+fn plain_alias_keeps_its_host() {
+    // ssh fails to connect, because port 1 is closed. The choice is recorded before that.
+    let lab = |idle: &str, busy: &str| {
+        let row = |name, load| HostView { address: [127, 0, 0, 1].into(), ..host_with_load(name, load, 8, 64) };
+        vec![row(idle, 0.0), row(busy, 6.0)]
+    };
+    for (options, second_host) in [
+        ("", "first"),
+        ("--sticky", "first"),
+        ("--sticky -c", "first"),
+        ("--no-sticky", "second"),
+        ("-c", "second"),
+        ("--cores 2", "second"),
+    ] {
+        let Some(home) = Home::new().install_or_skip(&format!("--no-probe {options}")) else { return };
+        let daemon = FakeDaemon::with_hosts(lab("first", "second"));
+        home.run_ssh(&daemon, "-o BatchMode=yes -p 1 lab true");
+
+        daemon.set_behavior(Behavior::Table(Box::new(table(lab("second", "first")))));
+        let outcome = home.run_ssh(&daemon, "-G lab");
+        assert_eq!(resolved_destination(&outcome.stdout).1, second_host, "{options}: {outcome:?}");
+    }
+}
+
+#[test]
+fn no_sticky_stores_no_option() {
+    let home = Home::new();
+    home.run_ssh_config("install --no-sticky");
+    let drop_in = fs::read_to_string(home.ssh_path("peermon/lab.conf")).unwrap();
+    assert!(!drop_in.contains("sticky'"), "{drop_in}");
+    assert_eq!(home.try_ssh_config("install --no-sticky --sticky").code, Some(2));
 }
 
 #[test]

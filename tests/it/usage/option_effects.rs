@@ -36,7 +36,7 @@ const CROSSED_OPTIONS: [(&str, &str, &str); 13] = [
 const OTHER_OPTIONS: &str = "all output json fields sort ip fold count self at watch write status health checks words check \
     check-limit cpu mem random policy cpu-delta mem-delta seed explain port socket help version info verbose print no-probe \
     no-pending sticky host back recent gpu-uuid ssh-arg slots quantify cpus exact format print-include zone name ttl server \
-    key-file local-key family only-network hysteresis timeout dry-run";
+    key-file local-key family only-network hysteresis timeout cron dry-run";
 
 /// This host is the best one. With loopback addresses, a DNS preview asks no server.
 fn lab() -> FakeDaemon {

@@ -5,6 +5,8 @@ use crate::fake_daemon::FakeDaemon;
 use crate::rows::host;
 use crate::skip;
 
+const REMINDER: &str = "'peermon ssh-config prepare' to check yours";
+
 /// Runs `peermon` on a terminal and returns the combined stdout and stderr.
 fn run_on_terminal(sandbox: &Sandbox, daemon: &FakeDaemon, arguments: &str) -> String {
     let command_line = format!("'{}' {arguments} --socket '{}'", binary().display(), daemon.socket().display());
@@ -22,11 +24,11 @@ fn first_host_file_mentions_logins() {
     let sandbox = Sandbox::new();
     let daemon = FakeDaemon::with_hosts(vec![host("a"), host("b")]);
     let is_reminded = |daemon: &FakeDaemon, options: &str| {
-        run_on_terminal(&sandbox, daemon, &format!("mpigen -I {options}")).contains("'peermon ssh-config prepare'")
+        run_on_terminal(&sandbox, daemon, &format!("mpigen -I {options}")).contains(REMINDER)
     };
 
     let piped = sandbox.run_against(&daemon, "mpigen -I -n 2 hosts").expect_success();
-    assert!(!piped.stderr.contains("prepare"), "{piped:?}");
+    assert!(!piped.stderr.contains(REMINDER), "{piped:?}");
     for options in ["-n 2 -i", "--exclude b hosts", "-n 2 -s 1 --format torchrun hosts"] {
         assert!(!is_reminded(&daemon, options), "{options}");
     }

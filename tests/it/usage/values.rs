@@ -342,7 +342,7 @@ fn huge_input_files_produce_concise_errors() {
 #[test]
 fn mpigen_warns_about_numeric_file_name() {
     assert!(run_peermon("mpigen -I 3").stderr.contains("did you mean -n 3"));
-    assert_eq!(run_peermon("mpigen -I ./3").expect_success().stderr, "");
+    assert_eq!(run_peermon("mpigen -I --exclude node2,node10 ./3").expect_success().stderr, "");
     let refused = run_peermon("mpigen -x hosts");
     assert!(refused.code == Some(2) && !refused.stderr.contains("autoMPIgen"), "{refused:?}");
 }

@@ -6,7 +6,6 @@ use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use peermon::config::FileSettings;
-use peermon::model::{HostState, HostView};
 
 use super::server::{Server, is_installed};
 use super::{SECRET, Updater, addresses, check_changed, key_block, lab_hosts};
@@ -63,8 +62,6 @@ fn documented_dns_setup_commands_work() {
     check_changed(&summary, "peermon.cs.example.edu: added 10.0.0.1 (node1)");
     assert_eq!(server.record_set("peermon.cs.example.edu A"), addresses(&[1, 2, 3, 4, 5]));
 
-    check_crontab_mails_only_failures(&updater, &path);
-
     // A different secret gives the error that the page shows.
     let key_path = updater.write_key("peermon-key", "hmac-sha256", SECRET);
     let outcome = updater.run(&format!("--zone cs.example.edu --key-file {}", key_path.display()));
@@ -105,32 +102,6 @@ fn documented_small_zone_works() {
     check_changed(&run(command.trim_start_matches("peermon dns-update")), "added 10.0.0.1");
     assert_eq!(server.record_set("peermon.best.cs.example.edu A"), addresses(&[1, 2, 3, 4, 5]));
     assert_eq!(server.dig("peermon.cs.example.edu CNAME"), ["peermon.best.cs.example.edu."]);
-}
-
-/// cron mails whatever the line prints.
-fn check_crontab_mails_only_failures(updater: &Updater, path: &str) {
-    let man_page = include_str!("../../../packaging/man/src/peermon-dns-update.txt");
-    let line = man_page.lines().map(str::trim).find(|line| line.starts_with("* * * * * ")).unwrap();
-    let line = line.replace("/usr/local/bin/", "");
-    updater.sandbox.write_script("logger", r#"cat >>"$HOME/log""#);
-    updater.sandbox.write_script("sleep", r#"echo "$1" >>"$HOME/pauses""#);
-    updater.sandbox.write_script("timeout", super::MINIMAL_TIMEOUT);
-    let mut cron = updater.sandbox.program("sh", "-c");
-    cron.arg(line.trim_start_matches("* ")).env("PATH", path);
-
-    updater.set_hosts(vec![HostView { state: HostState::Dead, ..super::lab_host(1, 0.0) }]);
-    let mail = Outcome::from(cron.output().unwrap()).stdout;
-    assert_eq!(mail.matches("no host is eligible").count(), 1, "{mail}");
-    assert!(mail.starts_with("status "), "{mail}");
-
-    updater.set_hosts(lab_hosts().split_off(5));
-    for _ in 0..2 {
-        super::check_quiet(&cron.output().unwrap().into());
-    }
-    let log = fs::read_to_string(updater.sandbox.home.path().join("log")).unwrap();
-    assert!(log.lines().last().unwrap().contains("added 10.0.0.6"), "{log}");
-    let pauses = fs::read_to_string(updater.sandbox.home.path().join("pauses")).unwrap();
-    assert_eq!(pauses, format!("0\n{}", "0\n15\n15\n15\n".repeat(2)));
 }
 
 #[test]

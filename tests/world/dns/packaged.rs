@@ -7,6 +7,7 @@ use std::process::Command;
 use super::server::Server;
 use super::{SECRET, Updater, check_changed, key_block, lab_hosts};
 use crate::command::{Outcome, Sandbox, binary};
+use crate::jobs::lab::run_on_network;
 use crate::skip;
 
 /// The highest acceptable exposure level in `systemd-analyze security`.
@@ -87,7 +88,7 @@ fn documented_cron_lines_use_absolute_paths() {
 }
 
 #[test]
-fn timer_and_cron_publish_using_settings_file() {
+fn timer_publishes_using_settings_file() {
     let zone = "zone \"cs.example.edu\" { type primary; file \"{D}/cs.example.edu.db\"; \
                 update-policy { grant peermon-key name peermon.cs.example.edu. A AAAA; }; };";
     let configuration = key_block("peermon-key", "hmac-sha256", SECRET) + zone;
@@ -107,64 +108,37 @@ fn timer_and_cron_publish_using_settings_file() {
     let unit = read_packaged("systemd/peermon-dns.service");
     let exec_start = unit.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/peermon ")).unwrap();
     check_changed(&updater.sandbox.run(exec_start), "peermon.cs.example.edu: added 10.0.0.1 (node1), 10.0.0.2 (node2)");
-
-    updater.set_hosts(lab_hosts().split_off(5));
-    let CronOutput { log, mail } = run_cron_job(&updater.sandbox, &binary());
-    assert_eq!(mail, "");
-    assert!(log.starts_with("-t peermon-dns\npeermon dns-update: peermon.cs.example.edu: added 10.0.0.6"), "{log}");
-    assert_eq!(server.record_set("peermon.cs.example.edu A"), super::addresses(&[6, 7]));
 }
 
-struct CronOutput {
-    log: String,
-    mail: String,
-}
-
-/// Runs the packaged cron job once with `program` as peermon. Pauses are logged instead of taken, and the time limit
-/// is 5 s.
-fn run_cron_job(sandbox: &Sandbox, program: &Path) -> CronOutput {
-    // A cron line has five time fields, a user and a shell command.
-    let cron = read_packaged("cron/peermon-dns");
-    let line = cron.lines().find(|line| line.starts_with('*')).unwrap();
-    let line = line.strip_prefix("* * * * * peermon-dns ").unwrap();
-    let line = line.replace("/usr/bin/peermon", program.to_str().unwrap()).replace("timeout 30", "timeout 5");
-
-    sandbox.write_script("logger", r#"{ echo "$@"; cat; } >"$HOME/log""#);
-    sandbox.write_script("sleep", r#"[ "$1" = 0 ] || echo "pause $1""#);
-    let home = sandbox.home.path();
-    let mut shell = sandbox.program("sh", "-c");
-    shell.arg(line).env("PATH", format!("{}:/usr/bin:/bin", home.display()));
-    let outcome = Outcome::from(shell.output().unwrap()).expect_success();
-    CronOutput { log: fs::read_to_string(home.join("log")).unwrap(), mail: outcome.stdout + &outcome.stderr }
-}
-
+/// `cron.bash` runs these lines with the real program.
 #[test]
-fn cron_job_repeats_only_after_success() {
+fn cron_file_runs_every_15_seconds() {
     let sandbox = Sandbox::new();
-    let log_of = |script| run_cron_job(&sandbox, &sandbox.write_script("updater", script)).log;
-
-    assert_eq!(log_of("echo run"), "-t peermon-dns\nrun\npause 15\nrun\npause 15\nrun\npause 15\nrun\n");
-    assert_eq!(log_of("echo error >&2; exit 7"), "-t peermon-dns\nerror\nexit status 7\n");
-    assert_eq!(log_of("exec /bin/sleep 60"), "-t peermon-dns\nexit status 124\n");
-}
-
-#[test]
-fn cron_job_mails_only_failures() {
-    let sandbox = Sandbox::new();
-    let mail_of = |script| run_cron_job(&sandbox, &sandbox.write_script("updater", script)).mail;
-
-    assert_eq!(mail_of("echo added >&2"), "");
-    assert_eq!(mail_of("echo error >&2; exit 4"), "error\nexit status 4\n");
-    // Nobody reads the mail of the job's own account.
-    assert!(read_packaged("cron/peermon-dns").contains("\nMAILTO=root\n"));
-}
-
-#[test]
-fn cron_job_works_with_minimal_timeout() {
-    let sandbox = Sandbox::new();
+    let program = sandbox.write_script("updater", r#"echo "$@""#);
+    sandbox.write_script("sleep", r#"printf "after $1: ""#);
     sandbox.write_script("timeout", super::MINIMAL_TIMEOUT);
-    let log = run_cron_job(&sandbox, &sandbox.write_script("updater", "echo run")).log;
-    assert_eq!(log.matches("run\n").count(), 4, "{log}");
+
+    let cron = read_packaged("cron/peermon-dns");
+    let jobs: Vec<&str> = cron.lines().filter_map(|line| line.strip_prefix("* * * * * peermon-dns ")).collect();
+    let mut shell = sandbox.program("sh", "-c");
+    shell.arg(jobs.join("\n").replace("/usr/bin/peermon", program.to_str().unwrap()));
+    shell.env("PATH", format!("{}:/usr/bin:/bin", sandbox.home.path().display()));
+
+    let expected = ["", "after 15: ", "after 30: ", "after 45: "].map(|pause| format!("{pause}dns-update --cron\n"));
+    assert_eq!(Outcome::from(shell.output().unwrap()).expect_success().stdout, expected.concat());
+
+    sandbox.write_script("timeout", "exit 124");
+    assert_eq!(Outcome::from(shell.output().unwrap()).stdout.matches("timed out").count(), jobs.len());
+
+    // Nobody reads the mail of the job's own account.
+    assert!(cron.contains("\nMAILTO=root\n"));
+}
+
+#[test]
+fn cron_mails_only_news() {
+    if !skip::unless_installed(&["/usr/sbin/named"]) {
+        run_on_network(concat!(include_str!("named.bash"), include_str!("cron.bash")));
+    }
 }
 
 #[test]

@@ -8,10 +8,10 @@ use crate::readme::code_blocks;
 use crate::skip;
 
 /// Where .ci/tools.sh installs the Python environments.
-const PYTHON_ENVS_DIR: &str = "/var/cache/peermon-tests";
+pub const PYTHON_ENVS_DIR: &str = "/var/cache/peermon-tests";
 
 /// Shell commands that create `/tmp/NAME`.
-fn write_file_script(name: &str, text: &str) -> String {
+pub fn write_file_script(name: &str, text: &str) -> String {
     format!("cat >/tmp/{name} <<'END_OF_FILE'\n{text}\nEND_OF_FILE\n")
 }
 
@@ -22,7 +22,7 @@ fn example(document: &str, marker: &str) -> String {
 }
 
 /// Shell commands that save the documented example containing `marker` as `/tmp/example`.
-fn write_example_script(document: &str, marker: &str) -> String {
+pub fn write_example_script(document: &str, marker: &str) -> String {
     write_file_script("example", &example(document, marker))
 }
 
@@ -115,6 +115,13 @@ fn open_mpi_works_on_shared_hosts() {
 fn workflow_open_mpi_5_works_on_shared_hosts() {
     let prefix = format!("{PYTHON_ENVS_DIR}/openmpi-5");
     run_in_environment("openmpi-5", &mpi_script(&format!("check_open_mpi {prefix}/lib/libmpi.so.40 {prefix}/etc")));
+}
+
+#[test]
+fn workflow_open_mpi_5_runs_queued_jobs() {
+    let bin = format!("{PYTHON_ENVS_DIR}/openmpi-5/bin");
+    let script = format!("OMPI_CC=cc check_mpi {bin}/mpicc {bin}/mpirun {bin}/prted {bin}/../lib/libmpi.so.40");
+    crate::jobs::mpi::run(&format!("{bin}/mpirun"), &script);
 }
 
 #[test]

@@ -90,7 +90,7 @@ check_open_mpi() {
         check_renamed_binding
     fi
     check_yielding
-    exits 0 'mpirun -np 1' peermon run --cpus 1 -- mpirun true
+    exits 0 'add --mpi' peermon run --cpus 1 -- mpirun true
     same "$(advice)" ''
     omits btl_tcp_if_include script -qec 'peermon mpigen -n 2 --no-pending hosts' /dev/null
     create_bridge 1 virbr0 192.168.122.1

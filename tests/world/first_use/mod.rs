@@ -26,6 +26,21 @@ fn commands_work_with_only_loopback() {
 }
 
 #[test]
+fn laptop_works_offline() {
+    check_scenario("offline_laptop");
+}
+
+#[test]
+fn mistyped_interface_is_no_offline_laptop() {
+    check_scenario("mistyped_interface");
+}
+
+#[test]
+fn offline_member_waits_idly() {
+    check_scenario("offline_member");
+}
+
+#[test]
 fn preview_tolerates_unrelated_name_server() {
     if skip::unless_installed(&["/usr/sbin/named"]) {
         return;
@@ -58,12 +73,22 @@ fn private_daemons_share_new_key() {
 fn first_system_daemon_creates_key() {
     check_scenario("system_daemon_creates_key 10.9.8.8:1288 -p 1288 -c");
     check_scenario("system_daemon_creates_key ''");
-    check_scenario("system_daemon_creates_key $'10.9.8.8\\n10.9.8.7'");
+    check_scenario("system_daemon_creates_key $'10.9.8.7\\n10.9.8.8'");
 }
 
 #[test]
 fn worker_without_key_is_refused() {
-    check_scenario("worker_without_key_is_refused");
+    check_scenario("worker_without_key_is_refused 10.9.8.8:1288");
+}
+
+#[test]
+fn later_seed_creates_no_key() {
+    check_scenario("worker_without_key_is_refused 10.9.8.8:1288 10.9.8.7:1288");
+}
+
+#[test]
+fn key_notice_works_with_other_ports() {
+    check_scenario("key_notice_works_with_other_ports");
 }
 
 #[test]

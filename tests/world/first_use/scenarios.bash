@@ -181,8 +181,9 @@ system_daemon_creates_key() {
     is_keyed false
 }
 
+# worker_without_key_is_refused SEED...
 worker_without_key_is_refused() {
-    prepare_legacy_server 10.9.8.8:1288
+    prepare_legacy_server "$@"
     exits 2 peermon daemon --check
     exits 2 peermon daemon --detach
     stderr_has '^hint: .*peermon join.*peermon keygen.*require_key false'
@@ -484,6 +485,87 @@ create_peer() {
     export -f as_user
 }
 start_peer() { run_on peer env "user=$user" bash -c 'as_user peermon daemon --detach'; }
+
+# Two hosts with separate homes start as PeerMon 1.1's manual says, and follow the notice about their keys.
+key_notice_works_with_other_ports() {
+    local start='peermon -u -p 2222 -l 2224 -f /tmp/seeds --detach' invite join code
+    create_peer
+    printf '%s\n' 10.9.8.7:2222 10.9.8.8:2222 >/tmp/seeds
+    run_on peer env user=bob bash -c "as_user $start"
+    exits 0 sh -c "$start"
+    invite=$(sed -n 's/.*run on one HOST: \([^;]*\);.*/\1/p' "$LAB_DIR/stderr.log")
+    join=$(sed -n 's/.*each other one: //p' "$LAB_DIR/stderr.log")
+
+    run_on peer env user=bob bash -c "as_user $invite" &>"$LAB_DIR/invite.log" &
+    code=$(eventually grep -Eom1 '[0-9]{3}-[0-9]{3}-[0-9]{3}' "$LAB_DIR/invite.log")
+    exits 0 sh -c "${join/HOST/10.9.8.8}" <<<"$code"
+    eventually exits 0 peermon query --min 2 -p 2224
+}
+
+# lists_addresses ADDRESS...
+lists_addresses() {
+    exits 0 peermon query --all --fields address --output csv && [ "$(tail -n +2 "$LAB_DIR/stdout.log" | sort | xargs)" = "$*" ]
+}
+
+offline_laptop() {
+    create_peer
+    ip link set lan down
+    exits 0 peermon daemon --detach
+    exits 0 peermon run -- echo hello
+    stdout_has hello
+    lists_addresses 127.0.0.1
+    doctor_has_no_advice
+    exits 4 "${dns_update[@]}"
+    exits 1 peermon invite
+
+    # Its own past under another address is no other host.
+    ip link set lan up
+    eventually lists_addresses 10.9.8.7
+    exits 0 peermon daemon --stop
+    ip link set lan down
+    exits 0 peermon daemon --detach
+    eventually lists_addresses 127.0.0.1
+
+    echo 10.9.8.7 >seeds
+    run_on peer env "user=$user" bash -c 'as_user peermon daemon -f seeds --detach'
+    ip link set lan up
+    eventually lists_addresses 10.9.8.7 10.9.8.8
+    omits 127.0.0.1 run_on peer env "user=$user" bash -c 'as_user peermon query --all --json'
+}
+
+mistyped_interface() {
+    exits 0 peermon settings set --user host.interface eht1
+    exits 0 peermon daemon --detach
+    exits 1 peermon doctor
+    stdout_has 'FAIL.*eht1'
+}
+
+count_reads() { awk '/^syscr/ { print $2 }' "/proc/$(<.local/state/peermon/box/1981.pid)/io"; }
+
+# A lab's first host has no seeds, but its history knows the others. Jobs that resume at boot must wait for them.
+offline_member() {
+    local reads
+    create_peer
+    exits 0 peermon daemon --detach --interval 1
+    echo 10.9.8.7 >seeds
+    run_on peer env "user=$user" bash -c 'as_user peermon daemon -f seeds --detach'
+    eventually exits 0 peermon history peer
+    exits 0 peermon daemon --stop
+
+    ip link set lan down
+    exits 0 peermon daemon --detach
+    exits 4 peermon query
+    stderr_has 'no address to advertise'
+
+    # A scan of the addresses makes about ten reads. Four scans a second would exceed this limit.
+    sleep 3
+    reads=$(count_reads)
+    sleep 5
+    same "$((($(count_reads) - reads) < 100))" 1
+
+    ip link set lan up
+    eventually lists_addresses 10.9.8.7 10.9.8.8
+}
 
 kernel_without_ipv6() {
     cc -shared -fPIC -x c -o /tmp/no_ipv6.so - <<'END'

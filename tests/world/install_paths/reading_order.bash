@@ -300,14 +300,14 @@ publishes_workers() { exits 0 "$1" && [ "$(published)" = '10.9.0.1 10.9.0.2' ]; 
 # The README's line lists the workers and not the name server, in a shell and with cron's PATH.
 check_name() {
     local line job
-    line=$(readme_line dns-update)
-    job=$(grep -o 'out=[^`]*LINE[^`]*' README.md)
+    line=$(readme_line '^peermon dns-update')
+    job=$(grep -o '/usr/bin/peermon dns-update .*--cron' README.md)
     eventually has_hosts 3
     eventually publishes_workers "$line"
 
     printf '%s\n' 'server 127.0.0.1' 'update delete peermon.cs.example.edu' send | run_on node3 nsupdate
     same "$(published)" ''
-    publishes_workers "env -i HOME=/home/ada PATH=/usr/bin:/bin sh -c '${job/LINE/$line}'"
+    publishes_workers "env -i HOME=/home/ada PATH=/usr/bin:/bin sh -c '$job'"
 }
 
 # name_server_joins [INSTALLER]: follows the README on a host that is bare, or on which INSTALLER has run.

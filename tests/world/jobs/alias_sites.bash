@@ -11,9 +11,9 @@ check_site() {
     peermon ssh-config prepare --yes
     same "$(smarterSSH -- printenv HOST_NUMBER)" 3
 
-    peermon ssh-config install --no-probe
+    peermon ssh-config install --no-sticky --no-probe
     same "$(ssh -l root -- lab printenv HOST_NUMBER 2>&1)" 3
-    peermon ssh-config install
+    peermon ssh-config install --no-sticky
     same "$(ssh root@lab printenv HOST_NUMBER 2>&1)" 3
 }
 

@@ -44,6 +44,8 @@ exits 1 'another account (bob)' peermon run -l bob --chdir / -- printenv TOKEN
 same "$(umask 077; peermon run -l bob --chdir / -- sh -c umask)" 0022
 same "$(peermon run -l bob --chdir / --export all -- printenv TOKEN)" secret
 echo 127.0.0.99 node3 >/tmp/lab/hosts
+same "$(peermon run -- printenv TOKEN)" secret
+echo 'StrictHostKeyChecking accept-new' >>~/.ssh/config
 exits 125 'does not resolve to that host' peermon run -- printenv TOKEN
 : >/tmp/lab/hosts
 exits 125 '[ssh] names' peermon run -- printenv TOKEN

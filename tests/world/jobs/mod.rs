@@ -20,6 +20,8 @@ pub mod lab;
 mod large_queues;
 mod listing;
 mod local;
+mod max_running;
+pub mod mpi;
 mod next_morning;
 mod open_output;
 mod outages;

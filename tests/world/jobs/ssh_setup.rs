@@ -53,7 +53,7 @@ fn only_successful_check_replaces_reminder() {
 start_lab 1 1
 stop_sshd 4
 exits 5 'Connection refused' peermon ssh-config prepare
-script -qec 'peermon mpigen -n 1 hosts' /dev/null | grep 'ssh-config prepare'
+script -qec 'peermon mpigen -n 1 hosts' /dev/null | grep 'shown once'
 
 rm ~/.local/state/peermon/told-logins
 start_sshd 4
@@ -114,7 +114,7 @@ fn logins_avoid_a_host_that_refuses() {
 start_lab 0 0
 set_load 4 30
 eventually has_hosts 1 --where 'load > 20'
-peermon ssh-config install
+peermon ssh-config install --no-sticky
 start_sshd 3 -o PubkeyAuthentication=no
 for attempt in first second; do exits 255 '' script -qec 'smarterSSH -t -- true' $attempt; done
 same "$(grep -l -- '--exclude node3' first second)" second

@@ -45,15 +45,14 @@ everything_works() {
 
 # The README's line, with its setting for the key, in the environment of root's crontab. cron mails any output.
 readme_line_in_crontab() {
-    local readme='/mnt/the source/README.md' line job
-    line=$(grep '^peermon dns-update' "$readme" | sed s/cs.example.edu/lab.test/)
-    job=$(grep -o 'out=..LINE[^`]*' "$readme")
-    job=(env -i HOME=/root PATH=/usr/bin:/bin sh -c "${job/LINE/$line}")
+    local readme='/mnt/the source/README.md' job
+    job=$(grep -o '/usr/bin/peermon dns-update .*--cron' "$readme" | sed s/cs.example.edu/lab.test/)
+    job=(env -i HOME=/root PATH=/usr/bin:/bin sh -c "$job")
     as_ada "$INSTALL --links"
     eventually as_ada 'peermon query'
 
     sed -i /dns.key/d /etc/peermon/peermon.toml
-    "${job[@]}" | grep -q REFUSED
+    "${job[@]}" 2>&1 | grep -q REFUSED
 
     as_ada "$(grep -o 'sudo peermon settings set dns[^`]*' "$readme")"
     same "$("${job[@]}" 2>&1)" ''

@@ -111,9 +111,12 @@ fn listen(host: &Host, address: &str) -> TcpListener {
 fn lost_sshd_is_reported() {
     in_lab(|| {
         let mut lab = Lab::seeded(6, 2);
-        let [never, stopped, rebooted, restarted, moved, off] = [0, 1, 2, 3, 4, 5];
+        let [busy, stopped, rebooted, restarted, moved, off] = [0, 1, 2, 3, 4, 5];
         lab[off].write_config("peermon.toml", "[sense]\nchecks.sshd = 'off'\n");
-        lab[never].set_load(3.0);
+        lab[busy].set_load(3.0);
+        for index in stopped..=off {
+            lab[index].remove_sshd_pid_file();
+        }
         let sshds = [stopped, rebooted, restarted, moved, off].map(|index| listen(&lab[index], "0.0.0.0:22"));
         let started = lab.start();
         lab.wait_until("the hosts converge", TIMEOUT, started, |lab| lab.all_see_available(&[0, 1, 2, 3, 4, 5]));
@@ -134,19 +137,19 @@ fn lost_sshd_is_reported() {
         let _restarted = listen(&lab[restarted], &format!("{}:22", lab[restarted].address));
 
         let warning = |index: usize| format!("{} warning sshd: is down", lab[index].name);
-        wait_for_event(&lab[never], &warning(stopped));
-        wait_for_event(&lab[never], &warning(rebooted));
-        let logged = events(&lab[never]);
+        wait_for_event(&lab[busy], &warning(stopped));
+        wait_for_event(&lab[busy], &warning(rebooted));
+        let logged = events(&lab[busy]);
         assert_eq!(logged.iter().filter(|event| event.contains("sshd")).count(), 2, "{logged:?}");
-        let ranking = stdout(&lab[never], "query");
+        let ranking = stdout(&lab[busy], "query");
         let mut last: Vec<&str> = ranking.lines().skip(4).collect();
         last.sort_unstable();
         assert_eq!(last, [&lab[stopped].name, &lab[rebooted].name], "{ranking}");
 
         let _repaired = listen(&lab[stopped], "0.0.0.0:22");
         eventually_within(TIMEOUT, || {
-            let ranking = stdout(&lab[never], "query");
-            ensure(ranking.lines().nth(4) == Some(&lab[never].name), ranking)
+            let ranking = stdout(&lab[busy], "query");
+            ensure(ranking.lines().nth(4) == Some(&lab[busy].name), ranking)
         });
     });
 }
@@ -157,17 +160,16 @@ fn host_that_never_had_sshd_is_reported() {
         let mut lab = Lab::seeded(8, 2);
         let [watcher, uninstalled, disabled, second_address, hidden_port, activated, collector, alone] =
             [0, 1, 2, 3, 4, 5, 6, 7];
-        for index in uninstalled..=alone {
-            fs::create_dir_all(lab[index].proc_root().join("sbin")).unwrap();
+        // The port of `hidden_port` is in no readable file, so only its pid file reveals the sshd.
+        for index in [uninstalled, disabled, second_address, activated, collector, alone] {
+            lab[index].remove_sshd_pid_file();
         }
-        for index in [disabled, second_address, hidden_port, activated] {
-            fs::write(lab[index].proc_root().join("sbin/sshd"), "").unwrap();
-        }
+        fs::write(lab[disabled].proc_root().join("run/sshd.pid"), format!("{}\n", i32::MAX)).unwrap();
         lab[second_address].network.ip("address add 192.0.2.7/32 dev eth0\n");
         lab[collector].write_config("peermon.toml", "[host]\ncollector = true\n");
         lab.partition(&[&[0, 1, 2, 3, 4, 5, 6], &[alone]]);
         let _listeners = [
-            listen(&lab[uninstalled], "0.0.0.0:111"),
+            listen(&lab[disabled], "0.0.0.0:111"),
             listen(&lab[second_address], "192.0.2.7:22"),
             listen(&lab[hidden_port], "0.0.0.0:2222"),
             listen(&lab[activated], "[::]:22"),

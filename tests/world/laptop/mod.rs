@@ -323,7 +323,7 @@ cp ~/.ssh/id_ed25519 $GATE_HOME/.ssh
 gate ssh-config install -p 7 --sticky --name any --random
 same "$(seq 8 | on gate xargs -P8 -I{} ssh any hostname | sort | uniq -c | awk '{ print $1 }')" 8
 same "$(pending)" 1
-gate ssh-config install -p 7 --sticky
+gate ssh-config install -p 7
 on gate ssh -fNM -S /tmp/master lab
 drain node1
 sleep 1
@@ -350,7 +350,7 @@ for probe in '' --no-probe; do
     same "$(pending)" 1
 done
 # With one master per host, each session does run on the chosen host.
-gate ssh-config install -p 7
+gate ssh-config install -p 7 --no-sticky
 for _ in 1 2 3 4; do on gate ssh -S /tmp/master-%C lab true; done
 [ "$(pending)" -gt 2 ]
 "#);

@@ -14,6 +14,9 @@ for host in 1 2 3; do
     chown -R ada "$LAB_DIR/home$host"
     chmod 700 "$LAB_DIR/home$host"
     create_proc $host
+    # This makes the daemon assume an sshd.
+    mkdir -p "$LAB_DIR/$host/run"
+    echo 1 >"$LAB_DIR/$host/run/sshd.pid"
 done
 
 # as USER HOST COMMAND...
@@ -280,6 +283,7 @@ troubles() {
 }
 
 ipv6_only_sshd() {
+    rm "$LAB_DIR/2/run/sshd.pid"
     add_sshd 2 'AddressFamily inet6'
     start 2 "$LAB_DIR/2"
     eventually node2_has '.check == "sshd: is down"'

@@ -8,12 +8,13 @@ echo 'ada:x:1000:1000::/run/ada:/bin/sh' >>/etc/passwd
 echo 'ada:x:1000:' >>/etc/group
 
 units=/run/ada/.local/share/systemd/user
+hosts=/run/ada/.local/share/peermon/hosts
 state=/run/ada/.local/state/peermon/$(uname -n)
-mkdir -p $units/default.target.wants /run/ada/hosts /run/user/1000 "$state" /run/systemd/system
-sed 's|@PEERMON@|/case/peermon|; s|@CONFIG@|/run/ada/.config|; s|@HOSTS@|/run/ada/hosts|; s|@STATE@|/run/ada/other|' \
+mkdir -p $units/default.target.wants $hosts /run/user/1000 "$state" /run/systemd/system
+sed "s|@PEERMON@|/case/peermon|; s|@CONFIG@|/run/ada/.config|; s|@HOSTS@|$hosts|" \
     /case/user/peermon.service >$units/peermon.service
 ln -s ../peermon.service $units/default.target.wants
-touch /run/ada/hosts/elsewhere "$state/dns-peermon.lock"
+touch $hosts/elsewhere "$state/dns-peermon.lock"
 chown -R ada /run/ada /run/user/1000
 printf '%s\n' '[Unit]' DefaultDependencies=no '[Service]' Type=notify User=ada Delegate=yes \
     Environment=XDG_RUNTIME_DIR=/run/user/1000 'ExecStart=/usr/lib/systemd/systemd --user' >/run/systemd/system/ada.service
@@ -34,12 +35,14 @@ login_leaves() {
 login_leaves inactive
 as_ada peermon query 2>&1 | grep 'peermon daemon.* --detach'
 
-# The installer has run here.
-touch "/run/ada/hosts/$(uname -n)"
-login_leaves active
+# Only a daemon has run here, as on a name server.
+as_ada peermon daemon -p 1288 -c --detach
+as_ada peermon daemon --stop
+login_leaves inactive
+as_ada peermon query 2>&1 | grep 'peermon daemon.* --detach'
 
-# Only a daemon has run here.
-rm "/run/ada/hosts/$(uname -n)"
+# The installer has run here.
+touch "$hosts/$(uname -n)"
 login_leaves active
 
 follow_hint daemon -c
@@ -51,9 +54,13 @@ name=$(uname -n)
 for next in "$name.cs.example.edu" "$name"; do
     systemctl stop ada
     rm -rf "/run/ada/.local/state/peermon/$next"
+    mv "$hosts/$name"* $hosts/moved
+    mv $hosts/moved "$hosts/$(uname -n)"
     hostname "$next"
     login_leaves active
     as_ada peermon query --self --all --json | grep '"collector":true'
+    as_ada systemctl --user stop peermon
+    as_ada peermon query 2>&1 | grep 'systemctl --user start peermon'
 done
 
 mkdir /etc/peermon

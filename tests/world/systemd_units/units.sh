@@ -69,7 +69,7 @@ printf '[Timer]\nOnActiveSec=3\nOnUnitInactiveSec=3\n' >>$units/peermon-dns.time
 
 # A user's service manager
 mkdir -p /run/ada/.config/systemd/user /run/ada/.config/peermon /run/user/1000
-sed 's|@PEERMON@|/case/peermon|; s|@CONFIG@|/run/ada/.config|; s|@HOSTS@|/run/ada|; s|@STATE@|/run/ada|' /case/packaging/systemd/user/peermon.service \
+sed 's|@PEERMON@|/case/peermon|; s|@CONFIG@|/run/ada/.config|; s|@HOSTS@|/run/ada|' /case/packaging/systemd/user/peermon.service \
     >/run/ada/.config/systemd/user/peermon.service
 printf '[host]\nname = "private"\n[gossip]\nport = 2288\n[client]\nport = 2981\n' >/run/ada/.config/peermon/peermon.toml
 touch "/run/ada/$(uname -n)"

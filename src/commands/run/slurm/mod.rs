@@ -2,10 +2,10 @@
 //! [`script`], and in the hint of a usage error.
 
 mod log_names;
-mod mpirun;
+pub(super) mod mpirun;
+mod needs;
 mod options;
 pub(super) mod script;
-mod variables;
 
 use std::env;
 
@@ -52,9 +52,10 @@ pub(crate) fn add_hint(failure: Failure) -> Failure {
         .filter_map(|request| suggest_own_option(request).or_else(|| describe(request)))
         .collect();
     if let Some(tasks) = Tasks::requested_by(&requests)
-        && let Some(option) = tasks.thread_option()
+        && tasks.total > 1
     {
-        hints.push(format!("add {}, and start the tasks with mpirun -np {}", option.join(" "), tasks.total));
+        let threads = tasks.thread_option(true).map_or_else(String::new, |words| format!(" {}", words.join(" ")));
+        hints.push(format!("for MPI, add --mpi{threads}, and start the tasks with {}", tasks.mpirun_command()));
     }
 
     let reminder = if host_counts.is_empty() { "" } else { "; -n counts hosts, not tasks" };

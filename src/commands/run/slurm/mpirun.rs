@@ -1,14 +1,27 @@
-//! Finds a job's `mpirun` calls, so that `run` can warn if they do not say how many processes (*ranks*) to start.
-//!
-//! A batch system gives `mpirun` that number. peermon does not, because `mpirun` would then reject a larger `-np`.
+//! Finds a job's `mpirun` calls. Without `--mpi`, they know neither the job's hosts nor its number of processes (*ranks*).
 
-use crate::launch::script_position;
+use crate::cli::exit::{Exit, Failure};
+use crate::commands::run::args::RunArgs;
+use crate::config::values::Count;
+use crate::launch::command_line::{CommandLine, is_listed};
 
-const LAUNCHERS: [&str; 4] = ["mpirun", "mpiexec", "mpirun.openmpi", "mpiexec.openmpi"];
+const LAUNCHERS: &str = "mpirun mpiexec mpirun.openmpi mpiexec.openmpi mpirun.mpich mpiexec.mpich mpiexec.hydra";
 
 /// The options that determine the number of ranks, or start none.
 const COUNT_OPTIONS: &str = "np n c N H f host hosts hostfile machinefile rankfile rf app ppn pernode npernode npersocket \
                              version V help h";
+
+/// Fails if every host would start an MPI job of its own.
+pub(crate) fn reject_copies(args: &RunArgs) -> Result<(), Failure> {
+    let program = CommandLine::parse(&args.job.command).map_or("", |line| line.program_file_name());
+    match args.num {
+        Some(Count(hosts @ 2..)) if !args.mpi && is_listed(LAUNCHERS, program) => {
+            let message = format!("-n {hosts} would start {program} on each host, as {hosts} separate MPI jobs");
+            Err(Failure::new(Exit::Usage, message, "add --mpi for one job on all hosts"))
+        }
+        _ => Ok(()),
+    }
+}
 
 /// The arguments of each call in `command` and in the text of its script.
 pub(super) fn find_calls(command: &[String], script: &str) -> Vec<Vec<String>> {
@@ -19,9 +32,8 @@ pub(super) fn find_calls(command: &[String], script: &str) -> Vec<Vec<String>> {
 
 fn launcher_arguments(words: &[String]) -> Option<Vec<String>> {
     let assignment_count = words.iter().take_while(|word| word.contains('=')).count();
-    let words = &words[assignment_count..];
-    let (program, arguments) = words[script_position::find(words)?..].split_first()?;
-    LAUNCHERS.contains(&program.rsplit('/').next()?).then(|| arguments.to_vec())
+    let line = CommandLine::parse(&words[assignment_count..])?;
+    is_listed(LAUNCHERS, line.program_file_name()).then(|| line.operands.to_vec())
 }
 
 pub(super) fn lacks_rank_count(arguments: &[String]) -> bool {

@@ -78,7 +78,8 @@ const TABLE: &[(&str, &str, Rule)] = &[
 ];
 
 /// Common options after which the next word is the command, and not a value.
-const FLAGS: &str = "--detach --no-wait -v --pty --immediate -I --exclusive --requeue --no-requeue --parsable --x11";
+const FLAGS: &str =
+    "--detach --mpi --no-wait -v --pty --immediate -I --exclusive --requeue --no-requeue --parsable --x11";
 
 /// One option and its value.
 pub(super) struct Request {
@@ -138,6 +139,9 @@ impl Request {
             Some((_, option, Flag)) => Equivalent::Options(vec![(*option).to_owned()]),
             Some((.., Advice(_, defaults))) if defaults.iter().any(|text| self.value.eq_ignore_ascii_case(text)) => {
                 Equivalent::Default
+            }
+            Some((_, "SLURM_ARRAY_TASK_ID", _)) if self.value.contains('%') => {
+                Equivalent::Missing("submit one job per index in a loop, with --name and --max-running")
             }
             Some((.., Advice(advice, _))) => Equivalent::Missing(advice),
             None => Equivalent::Missing(""),
@@ -212,6 +216,8 @@ pub(super) struct Tasks {
     pub total: usize,
     pub per_host: usize,
     pub cpus_each: usize,
+    /// Whether `--mpi` gives each host exactly one slot for each of its tasks.
+    pub match_slots: bool,
 }
 
 impl Tasks {
@@ -221,13 +227,34 @@ impl Tasks {
             Some(_) => count(all, TASKS)?,
             None => per_host * count(all, NODES)?,
         };
-        Some(Self { total, per_host, cpus_each: (cpu_count(all)? / per_host).max(1) })
+        let cpus = cpu_count(all)?;
+        let slots = gpu_count(all).unwrap_or(cpus);
+        let match_slots = slots == per_host && total == per_host * count(all, NODES)?;
+        Some(Self { total, per_host, cpus_each: (cpus / per_host).max(1), match_slots })
     }
 
-    /// The option without which each of several tasks would start a thread for every CPU of the job.
-    pub fn thread_option(self) -> Option<Vec<String>> {
-        (self.per_host > 1).then(|| vec!["--env".to_owned(), format!("OMP_NUM_THREADS={}", self.cpus_each)])
+    /// The option that gives each task its number of threads, unless that is the default for a job with or without `--mpi`.
+    pub fn thread_option(self, is_mpi: bool) -> Option<Vec<String>> {
+        let is_default = if is_mpi { self.match_slots } else { self.per_host == 1 };
+        (!is_default).then(|| vec!["--env".to_owned(), format!("OMP_NUM_THREADS={}", self.cpus_each)])
     }
+
+    /// What starts the tasks in a job with `--mpi`.
+    pub fn mpirun_command(self) -> String {
+        let Self { total, per_host, .. } = self;
+        if self.match_slots {
+            "mpirun".to_owned()
+        } else if total == per_host {
+            format!("mpirun -np {total}")
+        } else {
+            format!("mpirun -np {total} -N {per_host} (MPICH: -ppn {per_host})")
+        }
+    }
+}
+
+/// The last request that `option` of `peermon run` replaces.
+pub(super) fn last_equivalent_of<'a>(all: &'a [Request], option: &str) -> Option<&'a Request> {
+    all.iter().rfind(|request| request.row().is_some_and(|(_, equivalent, _)| *equivalent == option))
 }
 
 fn last_value<'a>(all: &'a [Request], names: &str) -> Option<&'a str> {
@@ -264,7 +291,7 @@ fn cpus(_: &str, all: &[Request]) -> Option<String> {
 }
 
 fn gpus(all: &[Request]) -> Option<String> {
-    let option = all.iter().rfind(|request| request.row().is_some_and(|(_, option, _)| *option == "--gpu"))?;
+    let option = last_equivalent_of(all, "--gpu")?;
     let mut gpus: GpuRequest = option.value.parse().ok()?;
     if option.is_one_of(TOTAL_GPUS) {
         gpus.count = gpus.count.div_ceil(count(all, NODES)?);

@@ -1,19 +1,15 @@
-//! Warns about a script whose `#SBATCH` or `#PBS` lines have no effect, and prints the equivalent command. Refuses
-//! the script if it cannot work without the batch system's variables.
+//! Warns about a script whose `#SBATCH` or `#PBS` lines have no effect, and prints the equivalent command.
 
-use std::collections::BTreeSet;
-use std::ffi::OsString;
-
+use super::needs::Needs;
 use super::options::{self, Equivalent, Request, Tasks};
-use super::{is_valid, mpirun, run_arguments, variables};
+use super::{is_valid, mpirun, run_arguments};
 use crate::cli::console::Console;
-use crate::cli::exit::{Exit, Failure};
-use crate::commands::run::args::JobArgs;
+use crate::cli::exit::Failure;
+use crate::commands::run::args::{JobArgs, RunArgs};
 use crate::commands::run::script::Script;
 use crate::commands::run::to_strings;
-use crate::config::export::Export;
+use crate::config::values::Count;
 use crate::jobs::caller::advice;
-use crate::jobs::caller::environment::EnvInheritance;
 use crate::jobs::caller::plan::JobPlan;
 use crate::os::shell;
 
@@ -39,14 +35,10 @@ struct Advice {
 
 impl Advice {
     /// Adds the equivalents of the `requests` that the `given` arguments of `peermon run` do not cover.
-    fn translate(&mut self, requests: &[Request], given: &[String], uses_mpirun: bool) {
+    fn translate(&mut self, requests: &[Request], given: &[String]) {
         let given_options = options::parse_slurm(given);
         for request in requests.iter().filter(|request| !request.is_covered_by(&given_options)) {
             match request.translate(requests) {
-                Equivalent::Options(words) if words[0] == "-n" && uses_mpirun => {
-                    self.notes
-                        .push(format!("{request} has no equivalent: give mpirun a host file from 'peermon mpigen'"));
-                }
                 Equivalent::Options(mut words) => {
                     // A translation to `--log` ends with `--detach`. Do not repeat that if the user gave it.
                     words.pop_if(|word| word == "--detach" && given.contains(word));
@@ -63,10 +55,6 @@ impl Advice {
                 Equivalent::Missing(advice) => self.notes.push(format!("{request} has no equivalent: {advice}")),
             }
         }
-
-        if self.adds("-n") {
-            self.notes.push("-n runs the whole script on every host, not only on the first".to_owned());
-        }
     }
 
     fn adds(&self, option: &str) -> bool {
@@ -74,55 +62,43 @@ impl Advice {
     }
 }
 
-/// Warns about all that the job expects from a batch system, and fails as [`check_variables`] does.
-pub(crate) fn advise(script: Option<&Script>, args: &JobArgs, plan: &JobPlan) -> Result<(), Failure> {
+/// Warns about all that the job expects from a batch system, and fails as [`check_needs`] does.
+pub(crate) fn advise(script: Option<&Script>, args: &RunArgs, plan: &JobPlan) -> Result<(), Failure> {
     let text = script.map_or("", |script| &script.text);
-    let mpirun_calls = mpirun::find_calls(&to_strings(&args.command), text);
-    let result = check_variables(script, args, plan);
+    let mpirun_calls = mpirun::find_calls(&to_strings(&args.job.command), text);
 
     if let (Some(script), Some(directive)) = (script, first_directive(text)) {
-        let advice = advice_for_directives(script, directive, &mpirun_calls, args, plan);
+        let (requests, notes) = read_directives(text);
+        let needs = Needs::find(script, &requests, args, plan);
+        let result = needs.check(script, &requests);
+
+        let mut advice = Advice { notes, ..Advice::default() };
+        add_advice(&mut advice, &requests, &needs, directive, &mpirun_calls, args);
         // Do not repeat advice that this terminal session has recently had for the same script, unless it is refused.
         let is_empty = advice.notes.is_empty() && advice.additions.is_empty();
         if result.is_err() || !is_empty && advice::is_due((script.invocation(), &advice), plan.request.id) {
-            print_advice(advice, script, directive, args, &plan.console);
+            print_advice(advice, script, directive, &args.job, &plan.console);
         }
-    } else if let Some(cpus) = args.cpus
+        return result;
+    }
+
+    if args.job.cpus.is_some()
+        && !args.mpi
         && mpirun_calls.iter().any(|call| mpirun::lacks_rank_count(call))
         && advice::is_due(("mpirun", text), plan.request.id)
     {
-        plan.console.warn(format_args!(
-            "mpirun ignores --cpus; for one rank per reserved CPU, use --env OMP_NUM_THREADS=1 and mpirun -np {cpus}"
-        ));
+        plan.console.warn("mpirun ignores --cpus; add --mpi, so that it starts its ranks in the reserved slots");
     }
-    result
+    Ok(())
 }
 
-/// Fails if a batch script would expand a variable of the batch system to nothing. `rm -rf scratch/$SLURM_JOB_ID` would
-/// then delete the files of all jobs.
-pub(crate) fn check_variables(script: Option<&Script>, args: &JobArgs, plan: &JobPlan) -> Result<(), Failure> {
-    let Some(script) = script.filter(|script| script.is_shell_script() && first_directive(&script.text).is_some())
-    else {
-        return Ok(());
-    };
-
-    let arguments = (1..).zip(&args.command[script.invocation().len()..]).filter(|(_, word)| !word.is_empty());
-    let arguments: Vec<OsString> = arguments.map(|(number, _)| format!("{number}").into()).collect();
-
-    let unset = variables::find_required(&script.text, &job_variable_names(args, plan), &arguments);
-    let unset: Vec<String> = unset.iter().map(|name| format!("${name}")).collect();
-    if unset.is_empty() {
+/// Fails if a batch script has [`Needs`] that the job does not meet.
+pub(crate) fn check_needs(script: &Script, args: &RunArgs, plan: &JobPlan) -> Result<(), Failure> {
+    if first_directive(&script.text).is_none() {
         return Ok(());
     }
-    let message = format!("{} uses {}, which only a batch system sets", script.name(), unset.join(" and "));
-    Err(Failure::new(Exit::Usage, message, "change the script, or give each a value with --env NAME=VALUE"))
-}
-
-fn job_variable_names(args: &JobArgs, plan: &JobPlan) -> Vec<OsString> {
-    // `-l` usually names another account.
-    let is_minimal = plan.export == Export::Minimal || plan.export == Export::Auto && args.login.is_some();
-    let inheritance = if is_minimal { EnvInheritance::Minimal } else { EnvInheritance::All };
-    plan.context.variables(inheritance, 0).into_iter().map(|(name, _)| name).collect()
+    let (requests, _) = read_directives(&script.text);
+    Needs::find(script, &requests, args, plan).check(script, &requests)
 }
 
 /// The options of this `peermon run`.
@@ -133,31 +109,51 @@ fn given_arguments(args: &JobArgs) -> Vec<String> {
     given
 }
 
-fn advice_for_directives(
-    script: &Script,
+fn add_advice(
+    advice: &mut Advice,
+    requests: &[Request],
+    needs: &Needs<'_>,
     directive: &str,
     mpirun_calls: &[Vec<String>],
-    args: &JobArgs,
-    plan: &JobPlan,
-) -> Advice {
-    let (requests, notes) = read_directives(&script.text);
-    let tasks = Tasks::requested_by(&requests);
-    let mut advice = Advice { notes, ..Advice::default() };
-    advice.translate(&requests, &given_arguments(args), !mpirun_calls.is_empty());
-    if advice.adds("--cpus") && !args.env.iter().any(|variable| variable.name() == "OMP_NUM_THREADS") {
-        advice.additions.extend(tasks.and_then(Tasks::thread_option));
+    args: &RunArgs,
+) {
+    let tasks = Tasks::requested_by(requests);
+    // PBS has no tasks.
+    let slurm_tasks = if directive == "#SBATCH" { tasks } else { None };
+    advice.translate(requests, &given_arguments(&args.job));
+
+    let lacks_rank_count = mpirun_calls.iter().any(|call| mpirun::lacks_rank_count(call));
+    let has_several_hosts = advice.adds("-n") || args.num.is_some_and(|Count(hosts)| hosts > 1);
+    let needs_mpi = lacks_rank_count || has_several_hosts && !mpirun_calls.is_empty();
+    if needs_mpi && !args.mpi {
+        advice.additions.push(vec!["--mpi".to_owned()]);
+    }
+    let is_mpi = needs_mpi || args.mpi;
+    if advice.adds("-n") && !is_mpi {
+        advice.notes.push("-n runs the whole script on every host; with --mpi, only the first runs it".to_owned());
+    }
+    if advice.adds("--cpus") && !args.job.env.iter().any(|variable| variable.name() == "OMP_NUM_THREADS") {
+        advice.additions.extend(slurm_tasks.and_then(|tasks| tasks.thread_option(is_mpi)));
     }
 
-    advice.notes.extend(describe_dependencies(&script.text, &job_variable_names(args, plan), tasks));
-    if mpirun_calls.iter().any(|call| mpirun::lacks_rank_count(call)) {
-        // PBS has no tasks.
-        let count = match tasks {
-            Some(tasks) if directive == "#SBATCH" => tasks.total.to_string(),
-            _ => "N".to_owned(),
-        };
-        advice.notes.push(format!("mpirun does not know the number of tasks: use mpirun -np {count}"));
+    for name in &needs.variables {
+        let replacement = variable_replacement(name, tasks).map_or_else(String::new, |text| format!(": use {text}"));
+        advice.notes.push(format!("${name} is not set{replacement}"));
     }
-    advice
+    if needs.has_srun {
+        advice.notes.push(format!("srun has no equivalent: {}", srun_replacement(tasks)));
+    }
+    // With spare slots, `-np` alone would put all ranks on the first hosts.
+    let places_ranks = mpirun_calls.iter().flatten().any(|word| word == "-N" || word == "-ppn");
+    if let Some(tasks) = slurm_tasks
+        && needs_mpi
+        && !places_ranks
+        && !tasks.match_slots
+    {
+        advice
+            .notes
+            .push(format!("--mpi gives mpirun a slot per GPU or CPU, not per task: use {}", tasks.mpirun_command()));
+    }
 }
 
 fn print_advice(mut advice: Advice, script: &Script, directive: &str, args: &JobArgs, console: &Console) {
@@ -206,40 +202,10 @@ fn read_directives(text: &str) -> (Vec<Request>, Vec<String>) {
     (requests, notes)
 }
 
-/// Names `srun`, and the batch system's variables that are neither `given` to the job nor set by the script.
-fn describe_dependencies(text: &str, given: &[OsString], tasks: Option<Tasks>) -> Vec<String> {
-    let lines = text.lines().filter(|line| is_command(line));
-    let words = lines.flat_map(|line| line.split(|char: char| !char.is_ascii_alphanumeric() && char != '_'));
-    let describe = |word: &str| {
-        if word == "srun" {
-            return Some(format!("srun has no equivalent: {}", srun_replacement(tasks)));
-        }
-
-        if !variables::is_batch_variable(word) || given.contains(&word.into()) {
-            return None;
-        }
-
-        let assignment = format!("{word}=");
-        let is_assigned = |line: &str| line.trim_start_matches("export ").starts_with(&assignment);
-        if text.lines().any(is_assigned) {
-            return None;
-        }
-
-        let advice =
-            variable_replacement(word, tasks).map_or_else(String::new, |replacement| format!(": use {replacement}"));
-        Some(format!("${word} is not set{advice}"))
-    };
-
-    words.collect::<BTreeSet<_>>().into_iter().filter_map(describe).collect()
-}
-
 fn srun_replacement(tasks: Option<Tasks>) -> String {
     match tasks {
         None | Some(Tasks { total: 1, .. }) => "start the program directly".to_owned(),
-        Some(Tasks { total, per_host, .. }) if total <= per_host => format!("use mpirun -np {total}"),
-        Some(Tasks { total, .. }) => format!(
-            "start the program directly or with torchrun; for MPI, omit -n and use mpirun -np {total} with a host file"
-        ),
+        Some(tasks) => format!("for MPI, add --mpi and use {}", tasks.mpirun_command()),
     }
 }
 

@@ -6,18 +6,18 @@
 //! The runner finds the attempts that have retries left by their *marks*, which are empty files.
 
 mod next_attempt;
-mod survey_process;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
-pub(crate) use survey_process::SurveyReport;
+use serde::{Deserialize, Serialize};
 
 use super::logins::LoginHistory;
 use super::queue::Queue;
 use super::runner_log::RunnerLog;
 use super::submission::SavedDaemonSelector;
+use super::survey_process::SurveyProcess;
 use super::{Submission, runner, story};
 use crate::cli::console::Console;
 use crate::jobs::control::Outcome;
@@ -30,7 +30,6 @@ use crate::model::job::{JobId, JobState};
 use crate::os::clock;
 use crate::scheduler::dispatch::backoff::Backoff;
 use crate::scheduler::dispatch::retries::{self, AttemptStatus, RetryStep, next_step};
-use survey_process::SurveyProcess;
 
 /// Each scan reads the records of all running attempts, and may start a survey, which queries every host.
 const SCAN_INTERVAL: Duration = Duration::from_secs(2);
@@ -63,6 +62,15 @@ pub(super) fn resume(store: &JobStore, queue: &Queue, console: &Console) {
     if let Err(failure) = runner::wake_or_start_runner(store, queue) {
         console.warn(format_args!("failed jobs will not be retried: {}", failure.message));
     }
+}
+
+/// What a survey prints.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct SurveyReport {
+    /// The jobs that have ended, and have no process on any of their hosts.
+    pub stopped: BTreeSet<JobId>,
+    /// The jobs whose hosts were asked, and did not confirm an end.
+    pub inconclusive: BTreeSet<JobId>,
 }
 
 pub(super) struct Retries {
@@ -277,14 +285,14 @@ impl Retries {
             }
         }
 
-        self.survey = Some(SurveyProcess::spawn(submission, &ids, &self.queue)?);
+        self.survey = Some(SurveyProcess::spawn("survey", submission, &ids, &self.queue)?);
         Ok(())
     }
 
     /// Returns whether a survey has ended.
     fn receive_report(&mut self) -> io::Result<bool> {
         let Some(mut survey) = self.survey.take() else { return Ok(false) };
-        let Some(report) = survey.try_finish()? else {
+        let Some(report) = survey.try_finish::<SurveyReport>()? else {
             self.survey = Some(survey);
             return Ok(false);
         };

@@ -18,24 +18,25 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use super::canonical_args::host_selection_args;
 use crate::cli::args::{ChooseArgs, ClientArgs};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
-use crate::client::DaemonLocation;
+use crate::client::{DaemonLocation, Port};
 use crate::config::client::DaemonSelector;
 use crate::model::HostName;
 use crate::os::fs::{atomic_file, nfs};
-use options::AliasOptions;
+use options::InstallArgs;
 
 use directory::SshDirectory;
 pub(crate) use directory::ssh_safe_path;
 
-pub(crate) fn install(args: &AliasOptions, console: &Console) -> Result<Exit, Failure> {
-    let query = check_options(&args.choose, &args.client, console)?;
+pub(crate) fn install(args: &InstallArgs, console: &Console) -> Result<Exit, Failure> {
+    let query = check_options(&args.alias.choose, &args.alias.client, console)?;
     let directory = SshDirectory::for_current_user()?;
-    if !nfs::exists(&directory.drop_in_path(&args.name)) {
-        name_conflicts::require_unused_name(&args.name, &query)?;
+    if !nfs::exists(&directory.drop_in_path(&args.alias.name)) {
+        name_conflicts::require_unused_name(&args.alias.name, &query)?;
     }
 
     write_alias(&directory, args)?;
@@ -43,10 +44,10 @@ pub(crate) fn install(args: &AliasOptions, console: &Console) -> Result<Exit, Fa
 }
 
 /// Writes the drop-in, and includes it in the ssh configuration.
-fn write_alias(directory: &SshDirectory, args: &AliasOptions) -> Result<(), Failure> {
+fn write_alias(directory: &SshDirectory, args: &InstallArgs) -> Result<(), Failure> {
     directory.create()?;
 
-    let drop_in = directory.drop_in_path(&args.name);
+    let drop_in = directory.drop_in_path(&args.alias.name);
     let text = drop_in_text(directory, args)?;
     if fs::read(&drop_in).ok().as_deref() != Some(text.as_bytes()) {
         replace_private_file(&drop_in, text.as_bytes()).map_err(|error| failure_from_write_error(&drop_in, &error))?;
@@ -108,16 +109,21 @@ pub(super) fn executable_path() -> Result<PathBuf, Failure> {
 ///
 /// Once this executable is gone, as when a package replaces a private installation, the alias uses the one in `PATH`.
 /// The command must also work in tcsh and fish, because ssh runs it in the user's shell.
-fn drop_in_text(directory: &SshDirectory, args: &AliasOptions) -> Result<String, Failure> {
+fn drop_in_text(directory: &SshDirectory, args: &InstallArgs) -> Result<String, Failure> {
     let peermon_path = executable_path()?;
     let peermon_path = ssh_safe_path(&peermon_path)?;
     let mut pick = format!("ssh-config pick --folder '{}'", ssh_safe_path(directory.path())?);
+    // An alias without ranking or filter options keeps its host, so that files are found where they were copied.
+    let has_criteria = !host_selection_args(&args.alias.choose, &DaemonSelector::OfPort(Port::CLIENT)).is_empty();
+    if !has_criteria && !args.no_sticky && !args.alias.sticky {
+        pick += " '--sticky'";
+    }
     // The options after `peermon ssh-config install`.
-    for arg in env::args_os().skip(3) {
+    for arg in env::args_os().skip(3).filter(|arg| arg != "--no-sticky") {
         pick += &format!(" '{}'", ssh_safe_path(Path::new(&arg))?);
     }
 
-    let name = &args.name;
+    let name = &args.alias.name;
     let repair = format!("the alias {name} cannot find peermon: repeat its peermon ssh-config install command");
     let command = format!(
         "test -x '{peermon_path}' && exec '{peermon_path}' {pick}; \

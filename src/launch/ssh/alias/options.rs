@@ -6,7 +6,18 @@ use crate::cli::args::{ChooseArgs, ClientArgs};
 use crate::config::values::Count;
 use crate::model::HostName;
 
-/// The options of `ssh-config install`, which the alias passes on to `ssh-config pick`.
+/// `peermon ssh-config install`
+#[derive(Clone, Debug, Args)]
+pub struct InstallArgs {
+    /// Choose a host for each connection, as with ranking or filter options
+    #[arg(long, conflicts_with = "sticky")]
+    pub no_sticky: bool,
+    /// The stored options.
+    #[command(flatten)]
+    pub alias: AliasOptions,
+}
+
+/// The options that the alias passes on to `ssh-config pick`.
 #[derive(Clone, Debug, Args)]
 pub struct AliasOptions {
     /// Name the alias, as in `ssh lab`

@@ -1,4 +1,4 @@
-//! Keeps a user on one host across connections, for `peermon connect` and `ssh-config install --sticky`.
+//! Keeps a user on one host across connections, for `peermon connect` and sticky aliases.
 //!
 //! Filters and load apply only when a host is chosen, so a user's own work never causes a move.
 

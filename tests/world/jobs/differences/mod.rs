@@ -26,6 +26,11 @@ fn outdated_script_delays_no_other_job() {
 }
 
 #[test]
+fn submitted_and_current_versions_are_accepted() {
+    run("submitted_and_current_versions_are_accepted");
+}
+
+#[test]
 fn sweep_with_shared_home() {
     run("sweep_with_shared_home 100");
 }

@@ -48,6 +48,11 @@ other_interpreter_is_reported() {
     is_quiet echo python3
     is_quiet timeout 60 echo python3
     is_quiet sh -c 'echo python3'
+    is_rejected "$difference" setsid -w python3 x.py
+    is_quiet bash -lc 'python3 x.py'
+
+    install -o ada /usr/bin/bash /tmp/python/
+    PATH=/tmp/python:$PATH is_quiet bash -c hostname
 
     ln -s /usr/bin/true /tmp/python.3/python3
     warns 'python3 resolves to /usr/bin/true' python3 x.py
@@ -68,12 +73,14 @@ other_script_is_reported() {
     cp /usr/bin/echo /tmp/code.3/solver
     is_rejected 'my fit.py differs' python3 -u '/tmp/code/my fit.py'
     is_rejected 'my fit.py differs' python3 -W ignore '/tmp/code/my fit.py'
-    warns 'my fit.py differs' md5sum '/tmp/code/my fit.py'
-    warns 'my fit.py differs' python3 -m tokenize '/tmp/code/my fit.py'
-    warns 'my fit.py differs' python3 -um tokenize '/tmp/code/my fit.py'
-    warns 'my fit.py differs' python3 -uc pass '/tmp/code/my fit.py'
-    warns 'my fit.py differs' perl -lane print '/tmp/code/my fit.py'
-    is_rejected 'my fit.py differs' perl -Mautodie '/tmp/code/my fit.py'
+    is_rejected 'my fit.py differs' md5sum '/tmp/code/my fit.py'
+    is_rejected 'my fit.py differs' python3 -um tokenize '/tmp/code/my fit.py'
+    is_rejected 'my fit.py differs' true '--config=/tmp/code/my fit.py'
+    is_rejected 'my fit.py differs' sh -c 'cd /tmp/code && python3 "my fit.py"'
+    is_rejected 'my fit.py differs' echo 'python3 "/tmp/code/my fit.py" {}'
+    is_rejected 'data differs' perl -Mautodie /tmp/code/data
+    is_quiet perl -lane print /tmp/code/data
+    is_quiet python3 -uc pass /tmp/code/data
     warns 'solver differs' /tmp/code/solver
 
     mkdir /tmp/code{,.3}/sub
@@ -81,11 +88,13 @@ other_script_is_reported() {
     cp -a '/tmp/code/sub/my fit.py' /tmp/code.3/sub
     is_rejected 'my fit.py differs' env -C /tmp/code python3 'my fit.py'
     is_rejected 'my fit.py differs' nice env -u A --chdir=/tmp/code python3 'my fit.py'
+    (cd /tmp/code && is_rejected 'my fit.py differs' sh -c '(cd sub && true); python3 "my fit.py"')
     (cd /tmp/code && is_quiet env -C sub python3 'my fit.py')
 
     printf '#!/bin/sh\necho new\n' | install -o ada /dev/stdin /tmp/code/launch
     printf '#!/bin/sh\necho old\n' | install -o ada /dev/stdin /tmp/code.3/launch
     is_rejected 'launch differs' /tmp/code/launch
+    is_rejected 'launch differs' sh -c 'true; setsid /tmp/code/launch'
     PATH=$PATH:/tmp/code warns 'launch differs' launch
     on 2 peermon wait "$(submit --log saved.log -- /tmp/code/launch)"
     same "$(<saved.log)" new
@@ -122,12 +131,12 @@ outdated_script_delays_no_other_job() {
     local outdated other
     start_ada_network 1
     mkdir /tmp/code
-    echo 'print("old")' | tee /tmp/code/fit.py >/tmp/code/other.py
+    echo 'print("new")' | tee /tmp/code/fit.py >/tmp/code/other.py
     unshare_directory /tmp/code
     eventually has_started "$(submit --gpu 1 -- ./job)"
     outdated=$(submit --gpu 1 -- python3 /tmp/code/fit.py)
     other=$(submit --gpu 1 -- python3 /tmp/code/other.py)
-    echo 'print("new")' >/tmp/code/fit.py
+    echo 'print("old")' >/tmp/code.3/fit.py
     touch finish
 
     ends_with 0 "$other"
@@ -138,16 +147,45 @@ outdated_script_delays_no_other_job() {
     same "$(<"peermon-$outdated.out")" new
 }
 
-# generated_sweep COUNT: a loop rewrites one script, and each job must print its own values.
+submitted_and_current_versions_are_accepted() {
+    local edited copied
+    start_ada_network 1
+    mkdir /tmp/code
+    echo 'print("submitted")' | tee /tmp/code/edited.py >/tmp/code/copied.py
+    unshare_directory /tmp/code
+    eventually has_started "$(submit --gpu 1 -- ./job)"
+    edited=$(submit --gpu 1 -- python3 /tmp/code/edited.py)
+    copied=$(submit --gpu 1 -- python3 /tmp/code/copied.py)
+
+    echo 'print("current")' | tee /tmp/code/edited.py /tmp/code/copied.py >/tmp/code.3/copied.py
+    exits 125 'edited.py differs' submit --gpu 1 -- python3 /tmp/code/edited.py
+    touch finish
+    ends_with 0 "$edited"
+    ends_with 0 "$copied"
+    same "$(cat "peermon-$edited.out" "peermon-$copied.out")" $'submitted\ncurrent'
+}
+
+# generated_sweep COUNT: a loop rewrites one script, and each job must print its own values. Every tenth fails once.
 generated_sweep() {
     local number
+    install -d -o ada code
     for number in $(seq "$1"); do
-        # shellcheck disable=SC2016 # the job expands it
-        printf 'echo %s $SEED $(umask)\n' "$number" | install -o ada -m 600 /dev/stdin job.sh
-        (umask 077 && SEED=$number submit --name sweep --cpus 1 --log "out.$number" -- bash job.sh)
+        install -o ada -m 600 /dev/stdin code/job.sh <<END
+cd "\$(dirname "\${BASH_SOURCE[0]}")"
+echo $number \$SEED \$(umask) \${PWD##*/}
+(($number % 10)) || [ -e ../repaired ]
+END
+        (umask 077 && SEED=$number submit --name sweep --cpus 1 --log "out.$number" -- bash code/job.sh)
     done
+    exits 1 '' on 2 peermon wait sweep
+
+    touch repaired
+    exits 1 'nothing was rerun' on 2 peermon rerun sweep --failed
+    same "$(on 2 peermon rerun sweep --failed --script saved | wc -l)" $(($1 / 10))
     on 2 peermon wait sweep
-    for number in $(seq "$1"); do same "$(<"out.$number")" "$number $number 0077"; done
+    for number in $(seq "$1"); do
+        same "$(uniq -c "out.$number" | xargs)" "$((number % 10 ? 1 : 2)) $number $number 0077 code"
+    done
 
     create_account bob 2001
     exits 1 'Permission denied' setpriv --reuid 2001 cat out.1

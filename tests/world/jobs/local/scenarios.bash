@@ -90,9 +90,7 @@ ssh_configuration_can_ask_for_login() {
 container_is_not_the_host() {
     start_ada_network 0
     prints local pm run -- sh -c "$TRANSPORT"
-    # In a container, nothing vouches for the host's name, which resolves to loopback.
-    exits 125 'ssh] names' on 3 unshare --pid --fork --mount-proc peermon run -- true
-    pm settings set --user ssh.names '["node3"]'
+    # In a container, the host's name resolves to loopback. The cluster key and ssh's host check vouch for it.
     prints ssh on 3 unshare --pid --fork --mount-proc peermon run -- sh -c "$TRANSPORT"
 
     # Another machine, which has the daemon's socket and even the host's name.

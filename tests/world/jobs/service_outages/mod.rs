@@ -74,6 +74,21 @@ fn host_key_vouches_for_nothing_else() {
 }
 
 #[test]
+fn host_key_vouches_for_other_address() {
+    run("host_key_vouches_for_other_address");
+}
+
+#[test]
+fn prepare_names_untrusted_hosts() {
+    run("prepare_names_untrusted_hosts");
+}
+
+#[test]
+fn unknown_key_comes_from_the_names_address() {
+    run("unknown_key_comes_from_the_names_address");
+}
+
+#[test]
 fn member_with_another_name_gets_nothing() {
     run("member_with_another_name_gets_nothing");
 }

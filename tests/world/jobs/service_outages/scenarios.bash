@@ -244,6 +244,19 @@ start_keyed_network() {
     begin no-name
 }
 
+# worker_settings [OPTION...]: prints a secret, a search path and the umask, as a worker gets them.
+worker_settings() {
+    rm -f worker
+    mkfifo control
+    # shellcheck disable=SC2016 # the worker expands it
+    (umask 077 && LD_LIBRARY_PATH=/tmp/lib on 2 peermon workers --control -n 1 "$@" -- \
+        sh -c 'echo ${RATE-unset} ${LD_LIBRARY_PATH-unset} $(umask) >worker; exec sleep 300') <control >&2 &
+    eventually test -s worker 3>control
+    wait $!
+    rm control
+    cat worker
+}
+
 host_key_vouches_for_missing_name() {
     start_keyed_network 0
     id=$(umask 077 && submit -- ./report)
@@ -253,10 +266,8 @@ host_key_vouches_for_missing_name() {
     is_refused StrictHostKeyChecking -o StrictHostKeyChecking=accept-new
     is_refused StrictHostKeyChecking -o StrictHostKeyChecking=no
 
-    # shellcheck disable=SC2016 # the worker expands it
-    (umask 077 && on 2 peermon workers -n 1 -- sh -c 'echo ${RATE-unset} $(umask) >worker; exec sleep 300') &
-    eventually test -s worker
-    same "$(<worker)" 'unset 0077'
+    same "$(worker_settings)" 'unset /tmp/lib 0077'
+    same "$(worker_settings -o StrictHostKeyChecking=accept-new)" 'unset unset 0077'
 
     begin slow
     on 2 peermon run -- printenv RATE
@@ -278,13 +289,45 @@ host_key_vouches_for_nothing_else() {
     printf '%s\n' "Match host $NET.3" 'StrictHostKeyChecking no' >>"$ADA/.ssh/config"
     is_refused StrictHostKeyChecking
     sed -i '/^Match/,$d' "$ADA/.ssh/config"
+}
 
-    # The name belongs to another machine, which stays true during an outage.
+# As with Tailscale, the name of host 3 resolves to an address that it does not advertise. Here that is host 4's.
+host_key_vouches_for_other_address() {
+    start_keyed_network 0 0
     repair
-    echo "$NET.9 node3" >"$LAB_DIR/2/hosts"
-    is_refused 'does not resolve to that host'
-    begin no-name
-    is_refused 'does not resolve to that host'
+    stop_daemon 4
+    eventually has_hosts 1
+    echo "$NET.4 node3" >"$LAB_DIR/2/hosts"
+    echo 'ForwardAgent yes' >>"$ADA/.ssh/config"
+    eval "$(as_ada ssh-agent)"
+
+    on 2 peermon ssh-config prepare --yes
+    got_variable "$(submit -- ./report)"
+    same "$(on 2 peermon run -- hostname)" node3
+    exits 1 'disabled ForwardAgent' on 2 peermon run -- printenv SSH_AUTH_SOCK
+    same "$(worker_settings)" 'unset /tmp/lib 0077'
+    is_refused StrictHostKeyChecking -o StrictHostKeyChecking=accept-new
+    is_refused StrictHostKeyChecking -o StrictHostKeyChecking=no
+    omits Accepted cat "$LAB_DIR/sshd-4.log"
+
+    # Host 3 takes the name of host 4, which resolves to host 4.
+    echo "$NET.4 node4" >"$LAB_DIR/2/hosts"
+    rename_host_3 node4
+    exits 255 'HOST IDENTIFICATION HAS CHANGED' on 2 peermon run -- touch started
+    exits 255 '' submit --no-wait -- touch started
+    test ! -e started
+}
+
+prepare_names_untrusted_hosts() {
+    start_faulty_network 0 0
+    printf '%s\n' "$NET.3 node3" "$NET.9 node4" >"$LAB_DIR/2/hosts"
+    exits 5 'skip node4 as untrusted' on 2 peermon ssh-config prepare --yes >output
+    grep -F '[ssh] names' "$LAB_DIR/stderr.log"
+    grep -F 'logins work: node[3-4]' output
+
+    printf '[ssh]\nnames = ["node*"]\n' >>"$ADA/.config/peermon/peermon.toml"
+    on 2 peermon ssh-config prepare --yes
+    on 2 peermon run --where 'name == node4' -- printenv RATE
 }
 
 # rename_host_3 NAME
@@ -311,6 +354,34 @@ member_with_another_name_gets_nothing() {
         exits 125 StrictHostKeyChecking on 2 peermon run -o StrictHostKeyChecking=accept-new -- touch started
     done
     test ! -e started
+}
+
+unknown_key_comes_from_the_names_address() {
+    start_keyed_network 0 0
+    repair
+    stop_daemon 4
+    eventually has_hosts 1
+    : >"$ADA/.ssh/known_hosts"
+
+    # Host 3 takes the name of host 4, first while that is off.
+    rename_host_3 node4
+    stop_sshd 4
+    exits 1 '[ssh] names' on 2 peermon ssh-config prepare --yes
+    start_sshd 4
+    exits 1 'host key has changed' on 2 peermon ssh-config prepare --yes
+    omits "$(host_key 3)" cat "$ADA/.ssh/known_hosts"
+    exits 255 '' on 2 peermon run -- touch started
+    test ! -e started
+
+    # The name resolves to a second address of the same host, as with Tailscale.
+    : >"$ADA/.ssh/known_hosts"
+    add_address 3 eth3 "$NET.33"
+    start_sshd 3 -o "ListenAddress $NET.33"
+    echo "$NET.33 node4" >"$LAB_DIR/2/hosts"
+    printf '#!/bin/sh\necho yes\n' | install /dev/stdin /tmp/bin/agree
+    SSH_ASKPASS=/tmp/bin/agree SSH_ASKPASS_REQUIRE=force exits 255 prepare on 2 peermon run -- true
+    on 2 peermon ssh-config prepare --yes
+    same "$(on 2 peermon run -- ./report)" 0.5
 }
 
 control_master_vouches_for_nothing() {

@@ -15,6 +15,9 @@ use peermon::model::{DaemonStatus, HostView};
 use super::daemon::Daemon;
 use super::namespace::Namespace;
 
+/// The place of `/run/sshd.pid` in the fake /proc.
+const SSHD_PID_FILE: &str = "run/sshd.pid";
+
 /// The fake metrics that a host reports.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Metrics {
@@ -81,6 +84,8 @@ impl Host {
             start_count: 0,
         };
         host.set_metrics(metrics);
+        fs::create_dir(host.proc_root().join("run")).expect("the test directory is writable");
+        host.write_proc_file(SSHD_PID_FILE, "1\n");
         host.write_config("peermon.toml", "");
         let (name, proc_root) = (host.name.clone(), host.proc_root().display().to_string());
         host.add_args(&["-u", "-n", "1", "--name", &name, "--proc-root", &proc_root]);
@@ -109,6 +114,11 @@ impl Host {
         self.write_proc_file("meminfo", &memory.concat());
         self.write_proc_file("uptime", &format!("{uptime_seconds}.00 0.00\n"));
         self.write_proc_file("loadavg", &format!("{load:.2} 0.00 0.00 1/100 1\n"));
+    }
+
+    /// Removes the pid file that makes the daemon assume an sshd, so that only real listeners count.
+    pub fn remove_sshd_pid_file(&self) {
+        fs::remove_file(self.proc_root().join(SSHD_PID_FILE)).expect("the file exists");
     }
 
     /// Changes only the load.

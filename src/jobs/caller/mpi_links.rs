@@ -1,0 +1,57 @@
+//! The caller's part in an MPI job: it carries commands from the first host to the *helpers* on the others, and their
+//! exit statuses back. See [`crate::jobs::mpi`].
+
+use std::io;
+
+use crossbeam::channel::{self, Receiver, Sender};
+
+use super::labelled::UnlabelledWriter;
+use super::remote::JobHandle;
+use super::streams::Streams;
+use crate::jobs::frames;
+use crate::jobs::mpi::HelperCommand;
+use crate::os::threads;
+
+/// A queue of commands for each host, in the order of the hosts. The first host's is unused.
+#[derive(Clone)]
+pub(super) struct MpiLinks(Vec<(Sender<HelperCommand>, Receiver<HelperCommand>)>);
+
+impl MpiLinks {
+    pub fn new(host_count: usize) -> Self {
+        Self((0..host_count).map(|_| channel::unbounded()).collect())
+    }
+
+    /// Queues a command of the first host. It never blocks, so that a silent host cannot delay a signal.
+    pub fn send(&self, command: HelperCommand) {
+        if let Some((sender, _)) = self.0.get(command.host_index) {
+            let _ = sender.send(command);
+        }
+    }
+
+    /// The streams of the user's command.
+    pub fn first_host_streams() -> Streams {
+        let output = Box::new(UnlabelledWriter::Stdout);
+        Streams { output, stderr_writer: Box::new(UnlabelledWriter::Stderr), ..Streams::inherited() }
+    }
+
+    /// The streams of a helper. Its input gets the commands for its host, and its output goes to `first_host`.
+    pub fn helper_streams(&self, host_index: usize, first_host: JobHandle) -> io::Result<Streams> {
+        let (input, command_writer) = io::pipe()?;
+        let commands = self.0[host_index].1.clone();
+        threads::spawn(move || commands.iter().try_for_each(|command| frames::write(&command_writer, &command)));
+
+        let (status_reader, output) = io::pipe()?;
+        threads::spawn(move || {
+            while let Ok(status) = frames::read(&status_reader) {
+                first_host.send_helper_status(status);
+            }
+        });
+
+        Ok(Streams {
+            input: Box::new(input),
+            is_terminal: false,
+            output: Box::new(output),
+            stderr_writer: Box::new(UnlabelledWriter::Stderr),
+        })
+    }
+}

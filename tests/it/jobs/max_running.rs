@@ -1,0 +1,147 @@
+//! `peermon run --max-running`. Each host has its own home, so only the queue's surveys learn of a job's end.
+
+use std::fs;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::Value;
+
+use super::fixture::{Caller, Cluster, wait_until_ended};
+use crate::command::Outcome;
+use crate::support::wait::{ensure, eventually};
+
+/// Submits a job that adds `+TAG` to the file `events`, and `-TAG` once `finish.TAG` or `finish` exists.
+#[track_caller]
+fn submit(cluster: &Cluster, options: &str, tag: &str) -> String {
+    let wait = format!("timeout 100 sh -c 'until [ -e finish.{tag} -o -e finish ]; do sleep 0.1; done'");
+    let script = format!("echo +{tag} >>events; {wait}; echo -{tag} >>events; test ! -e fail");
+    let outcome = cluster.run(&format!("run --detach {options}"), &script);
+    assert_eq!(outcome.code, Some(0), "{outcome:?}");
+    outcome.stdout.trim().to_owned()
+}
+
+fn peermon(cluster: &Cluster, arguments: &str) -> Outcome {
+    Caller::spawn(&mut cluster.hosts[0].job_command(arguments)).finish()
+}
+
+fn create(cluster: &Cluster, name: &str) {
+    fs::write(cluster.directory.path().join(name), "").unwrap();
+}
+
+/// Waits until the file `events` has `count` lines, and returns them.
+#[track_caller]
+fn wait_for_events(cluster: &Cluster, count: usize) -> Vec<String> {
+    eventually(|| {
+        let text = fs::read_to_string(cluster.directory.path().join("events")).unwrap_or_default();
+        ensure(text.lines().count() >= count, &text).map(|()| text.lines().map(str::to_owned).collect())
+    })
+}
+
+#[track_caller]
+fn wait_until_held(cluster: &Cluster, id: &str, limit: u32) {
+    eventually(|| {
+        let shown = peermon(cluster, &format!("jobs {id}")).stdout;
+        let is_held = shown.contains("waiting") && shown.contains(&format!("held by --max-running {limit}"));
+        ensure(is_held && !shown.contains("NEXT TRY"), shown)
+    });
+}
+
+fn most_running(events: &[String]) -> i32 {
+    let mut running = 0;
+    let mut most = 0;
+    for event in events {
+        running += if event.starts_with('+') { 1 } else { -1 };
+        most = most.max(running);
+    }
+    most
+}
+
+#[test]
+fn held_jobs_start_in_order_without_a_command() {
+    let cluster = Cluster::start(&[0, 0]);
+    let ids = ["a", "b", "c"].map(|tag| submit(&cluster, "--name fit --max-running 1 --exclude node1", tag));
+    wait_for_events(&cluster, 1);
+    wait_until_held(&cluster, &ids[2], 1);
+
+    create(&cluster, "finish");
+    assert_eq!(wait_for_events(&cluster, 6), ["+a", "-a", "+b", "-b", "+c", "-c"]);
+}
+
+#[test]
+fn each_job_obeys_its_own_limit() {
+    let cluster = Cluster::start(&[0]);
+    // This job bypasses the queue.
+    submit(&cluster, "--name fit --no-wait", "unlimited");
+    let held = ["a", "b", "c", "d"].map(|tag| submit(&cluster, "--name fit --max-running 1", tag));
+    wait_until_held(&cluster, &held[0], 1);
+
+    submit(&cluster, "--name fit --max-running 2", "larger");
+    wait_for_events(&cluster, 2);
+    submit(&cluster, "--name other --max-running 1", "other");
+    wait_for_events(&cluster, 3);
+    submit(&cluster, "--name fit", "never-held");
+    assert_eq!(wait_for_events(&cluster, 4), ["+unlimited", "+larger", "+other", "+never-held"]);
+
+    create(&cluster, "finish");
+    assert_eq!(peermon(&cluster, "wait fit other").code, Some(0));
+}
+
+#[test]
+fn limit_survives_the_runner_and_a_rerun() {
+    let cluster = Cluster::start(&[0]);
+    create(&cluster, "fail");
+    let ids = ["a", "b", "c", "d"].map(|tag| submit(&cluster, "--name fit --max-running 2", tag));
+    wait_for_events(&cluster, 2);
+
+    let queues = fs::read_dir(cluster.hosts[0].path(".local/state/peermon/jobs/queue")).unwrap();
+    let bytes = queues.flatten().find_map(|queue| fs::read(queue.path().join("runner")).ok()).unwrap();
+    let runner = serde_json::from_slice::<Value>(&bytes).unwrap()["pid"].as_i64().unwrap() as i32;
+    kill(Pid::from_raw(runner), Signal::SIGKILL).unwrap();
+    wait_until_ended(&runner.to_string());
+
+    create(&cluster, "finish.a");
+    peermon(&cluster, "jobs");
+    assert_eq!(wait_for_events(&cluster, 4)[2..], ["-a", "+c"]);
+    wait_until_held(&cluster, &ids[3], 2);
+
+    peermon(&cluster, &format!("wait {}", ids[0]));
+    let rerun = peermon(&cluster, &format!("rerun {}", ids[0]));
+    wait_until_held(&cluster, rerun.stdout.trim(), 2);
+
+    create(&cluster, "finish");
+    assert_eq!(most_running(&wait_for_events(&cluster, 10)), 2);
+    peermon(&cluster, "wait fit");
+}
+
+#[test]
+fn retry_waits_for_a_place() {
+    let cluster = Cluster::start(&[0]);
+    create(&cluster, "fail");
+    create(&cluster, "finish.a");
+    submit(&cluster, "--name fit --max-running 1 --retries 1", "a");
+    submit(&cluster, "--name fit --max-running 1", "b");
+    assert_eq!(wait_for_events(&cluster, 3), ["+a", "-a", "+b"]);
+
+    // Only the retry is left to be held.
+    eventually(|| {
+        let shown = peermon(&cluster, "jobs fit").stdout;
+        ensure(shown.contains("held by --max-running 1"), shown)
+    });
+    create(&cluster, "finish");
+    assert_eq!(most_running(&wait_for_events(&cluster, 6)), 1);
+    peermon(&cluster, "wait fit");
+}
+
+#[test]
+fn limit_needs_a_named_job_in_the_queue() {
+    let cluster = Cluster::start(&[0]);
+    for (options, message) in [
+        ("--detach --max-running 2", "--name"),
+        ("--name fit --max-running 2", "--detach"),
+        ("--detach --name fit --max-running 0", "positive"),
+        ("--detach --name fit --max-running 2 --no-wait", "--max-running needs a job that may wait"),
+    ] {
+        let outcome = cluster.run(&format!("run {options}"), "true");
+        assert!(outcome.code == Some(125) && outcome.stderr.contains(message), "{options}: {outcome:?}");
+    }
+}

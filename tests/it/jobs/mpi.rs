@@ -1,0 +1,99 @@
+//! `peermon run --mpi`, with scripts that call the agent as `mpirun` would. `tests/world` has the real MPI libraries.
+
+use std::fs;
+use std::process::Stdio;
+
+use super::fixture::{Caller, Cluster, wait_until_ended};
+use crate::command::Outcome;
+
+/// Defines `remote WORD...`, which runs a command on the job's second host.
+const REMOTE: &str = r#"remote() { "$HYDRA_LAUNCHER_EXEC" "${PEERMON_HOSTS#*,}" "$@"; }"#;
+
+#[track_caller]
+fn run_on_two_hosts(cluster: &Cluster, options: &str, script: &str) -> Outcome {
+    cluster.run(&format!("run --mpi -n 2 {options}"), &format!("{REMOTE}\n{script}"))
+}
+
+#[test]
+fn command_runs_once_and_reaches_other_hosts() {
+    let cluster = Cluster::start(&[0, 0]);
+    let script = r#"echo "once $PEERMON_RANK"; export ADDED='a  b' CUDA_VISIBLE_DEVICES=7; unset REMOVED
+        remote echo '"remote $PEERMON_RANK $ADDED ${REMOVED-unset} ${CUDA_VISIBLE_DEVICES-unset}"' '; exit 3'"#;
+    let outcome = run_on_two_hosts(&cluster, "--env REMOVED=1", script);
+    assert_eq!((outcome.code, outcome.stdout.as_str()), (Some(3), "once 0\n"), "{outcome:?}");
+    assert!(outcome.stderr.lines().any(|line| line == "remote 1 a  b unset unset"), "{outcome:?}");
+}
+
+#[test]
+fn slots_and_threads_follow_the_reservation() {
+    let cluster = Cluster::start(&[2]);
+    for (options, expected) in [
+        ("", "localhost:1 1\n"),
+        ("--gpu 2", "localhost:2 1\n"),
+        ("--gpu 2 --cpus 1", "localhost:2 1\n"),
+        ("--env OMP_NUM_THREADS=5", "localhost:1 5\n"),
+    ] {
+        let outcome =
+            cluster.run(&format!("run --mpi {options}"), r#"echo $(cat "$HYDRA_HOST_FILE") $OMP_NUM_THREADS"#);
+        assert_eq!(outcome.stdout, expected, "{options}: {outcome:?}");
+    }
+}
+
+#[test]
+fn end_of_command_ends_all_processes() {
+    let cluster = Cluster::start(&[0, 0]);
+    let script = r#"remote "echo \$\$ >'$PWD/remote'; exec sleep 120" >/dev/null 2>&1 &
+        setsid sleep 120 >/dev/null 2>&1 & echo $! >local
+        until [ -s remote ]; do sleep 0.1; done"#;
+    assert_eq!(run_on_two_hosts(&cluster, "", script).code, Some(0));
+    for name in ["local", "remote"] {
+        wait_until_ended(fs::read_to_string(cluster.directory.path().join(name)).unwrap().trim());
+    }
+}
+
+#[test]
+fn foreign_host_or_unusable_mpi_fails_the_job() {
+    let cluster = Cluster::start(&[0, 0]);
+    for (call, message) in [
+        (r#""$HYDRA_LAUNCHER_EXEC" node9 true"#, "MPI tried to use node9"),
+        ("remote no-daemon", "MPI cannot start on"),
+        ("remote /opt/intel/bin/hydra_bstrap_proxy", "Intel MPI"),
+    ] {
+        let outcome = run_on_two_hosts(&cluster, "", &format!("{call}; sleep 120"));
+        assert!(outcome.code == Some(125) && outcome.stderr.contains(message), "{outcome:?}");
+    }
+}
+
+#[test]
+fn nested_job_inherits_only_the_users_variables() {
+    let cluster = Cluster::start(&[0]);
+    let inner = "~/bin/peermon run --no-probe -- env | grep -E '^(HYDRA|OMPI_MCA_(orte|plm)|PRTE_MCA_(prte|plm)|.*_NUM_THREADS)' | sort";
+    let mut command = cluster.shell("run --mpi", &format!("export MKL_NUM_THREADS=4; {inner}"));
+    command.env("OMPI_MCA_orte_tag_output", "1").stdin(Stdio::null());
+    let outcome = Caller::spawn(&mut command).finish();
+    assert_eq!(outcome.stdout, "MKL_NUM_THREADS=4\nOMPI_MCA_orte_tag_output=1\n", "{outcome:?}");
+}
+
+#[test]
+fn detached_job_is_retried_and_logged_without_labels() {
+    let cluster = Cluster::start(&[0, 0]);
+    let script = r#"remote echo remote; echo "attempt $PEERMON_JOB_ATTEMPT"; test $PEERMON_JOB_ATTEMPT = 2"#;
+    let id = run_on_two_hosts(&cluster, "--detach --retries 1 --log log", script).stdout;
+
+    let outcome = Caller::spawn(&mut cluster.hosts[0].job_command(&format!("wait {}", id.trim()))).finish();
+    assert_eq!(outcome.code, Some(0), "{outcome:?}");
+    let log = fs::read_to_string(cluster.directory.path().join("log")).unwrap();
+    let mut lines: Vec<&str> = log.lines().filter(|line| !line.starts_with("peermon")).collect();
+    lines.sort_unstable();
+    assert_eq!(lines, ["attempt 1", "attempt 2", "remote", "remote"], "{log}");
+}
+
+#[test]
+fn copies_of_mpirun_are_refused() {
+    let cluster = Cluster::start(&[0, 0]);
+    for command in ["mpirun ./pi", "timeout 1h /opt/bin/mpiexec ./pi"] {
+        let outcome = Caller::spawn(cluster.command("run -n 2").args(command.split(' '))).finish();
+        assert!(outcome.code == Some(125) && outcome.stderr.contains("add --mpi"), "{outcome:?}");
+    }
+    assert_eq!(cluster.run("run -n 2", "[ $PEERMON_RANK = 9 ] && mpirun ./pi; true").code, Some(0));
+}

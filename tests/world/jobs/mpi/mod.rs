@@ -1,0 +1,77 @@
+//! `peermon run --mpi` with real MPI libraries. `engines` runs the same checks with Open MPI 5.
+
+use super::lab::run_on_network;
+use crate::engines::{PYTHON_ENVS_DIR, write_example_script, write_file_script};
+use crate::skip;
+
+const OPEN_MPI: &str = "/usr/bin/mpirun.openmpi";
+const MPICH: &str = "/usr/bin/mpirun.mpich";
+
+/// Runs `script` with the functions of `scenarios.bash`, if `mpirun` is installed.
+#[track_caller]
+pub fn run(mpirun: &str, script: &str) {
+    let mpi4py = format!("{PYTHON_ENVS_DIR}/mpi4py");
+    if !skip::unless_installed(&[mpirun, &format!("{mpi4py}/installed")]) {
+        let source =
+            write_file_script("report.c", include_str!("report.c")) + &write_example_script("jobs.md", "--mpi");
+        let functions = [include_str!("../detached.bash"), include_str!("scenarios.bash")].join("\n");
+        run_on_network(&format!("{source}MPI4PY={mpi4py}\n{functions}\n{script}"));
+    }
+}
+
+#[test]
+fn open_mpi_runs_queued_jobs() {
+    run(OPEN_MPI, &format!("check_mpi mpicc.openmpi {OPEN_MPI} /usr/bin/orted libmpi.so.40"));
+}
+
+#[test]
+fn mpich_runs_queued_jobs() {
+    run(MPICH, &format!("check_mpi mpicc.mpich {MPICH} /usr/bin/hydra_pmi_proxy libmpich.so.12"));
+}
+
+#[test]
+fn firewall_or_dead_host_ends_the_job() {
+    run(MPICH, &format!("start_mpi_lab mpicc.mpich {MPICH}; check_firewall; remove_firewall; check_dead_host"));
+}
+
+#[test]
+fn older_host_joins_no_mpi_job() {
+    run(OPEN_MPI, &format!("start_mpi_lab mpicc.openmpi {OPEN_MPI}; check_older_host"));
+}
+
+#[test]
+fn users_take_turns_and_cannot_enter_other_jobs() {
+    let script = r#"
+use_system_daemons
+start_sized_lab 4 4 4
+cat >run.sh <<'END'
+mkdir lock || echo $USER >>collisions
+echo "$HYDRA_LAUNCHER_EXEC" >agent.$USER
+mpirun.openmpi sh -c 'echo >>ranks.$USER; until [ -e finish.$USER ]; do sleep 0.2; done'
+rmdir lock
+END
+chmod 666 collisions
+has_ranks() { [ "$(cat "ranks.$1" 2>/dev/null | wc -l)" = 9 ]; }
+as ada peermon run -n 3 --cpus 3 --mpi -- sh run.sh </dev/null &
+first=$!
+eventually has_ranks ada
+as bob peermon run -n 3 --cpus 3 --mpi -- sh run.sh </dev/null 2>bob.log &
+eventually grep -q waiting bob.log
+
+agent=$(<agent.ada)
+exits 126 'Permission denied' as bob env "$agent" node4 touch "$PWD/entered"
+exits 125 'Permission denied' as bob peermon hold mpi-agent -- "$agent" node4 touch "$PWD/entered"
+test ! -e entered
+
+touch finish.ada
+wait $first
+eventually has_ranks bob
+touch finish.bob
+wait $!
+test ! -s collisions
+test ! -e "${agent%/*}"
+"#;
+    if !skip::unless_installed(&[OPEN_MPI]) {
+        super::lab::run(&[include_str!("../amounts.bash"), script].join("\n"));
+    }
+}
