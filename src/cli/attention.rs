@@ -6,9 +6,9 @@ use crate::client::HostTable;
 use crate::facts::{Problem, Severity};
 use crate::model::{HostState, HostView};
 
-/// Whether `host` stopped without announcing it, within the last day.
+/// Whether `host` stopped without announcing it.
 pub(crate) fn is_missing(host: &HostView, table: &HostTable) -> bool {
-    host.state != HostState::Left && is_down(host, table) && !host.is_long_gone()
+    host.state != HostState::Left && is_down(host, table)
 }
 
 /// The severity and name of each reason why `host` needs attention.

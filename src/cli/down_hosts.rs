@@ -8,10 +8,15 @@ use std::collections::BTreeSet;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::Ipv4Addr;
 
+use super::attention;
 use super::host_query::HostQuery;
+use super::render::fold::CommonDomain;
+use super::render::jobs;
 use super::settings::LoadedSettings;
 use crate::client::{Client, ClientError, DaemonSelector, HostTable};
-use crate::model::{HistoryQuery, HostHistory, HostName, HostState, HostView, LabEvent, NodeId};
+use crate::facts::Gpus;
+use crate::model::job::JobList;
+use crate::model::{HistoryPeriod, HistoryQuery, HostHistory, HostName, HostState, HostView, LabEvent, NodeId};
 
 /// `table`, followed by the expired hosts.
 pub(crate) fn with_expired_hosts(
@@ -42,6 +47,31 @@ pub(crate) fn is_down(host: &HostView, table: &HostTable) -> bool {
     !host.state.is_available() && !table.hosts.iter().any(|other| other.state.is_available() && other.name == host.name)
 }
 
+/// Names those of `hosts` that are down and have GPUs, or may have some because their readings are lost.
+pub(crate) fn gpu_notice<'a>(hosts: impl IntoIterator<Item = &'a HostView>, table: &HostTable) -> Option<String> {
+    // A suspect host is not named, because its GPUs are still listed.
+    let down_hosts = hosts.into_iter().filter(|host| host.state != HostState::Suspect && is_down(host, table));
+    let gpu_hosts = down_hosts
+        .filter(|host| host.lacks_readings() || Gpus::from_host(host).is_some_and(|gpus| !gpus.list.is_empty()));
+
+    let names = CommonDomain::of(&table.hosts).fold(gpu_hosts.map(|host| host.name.as_str()));
+    (!names.is_empty()).then(|| format!("down, so any GPUs are not listed: {names}"))
+}
+
+/// Says what is missing from `list`. Unlike the daemon, this also names the dead hosts of `table` that have expired.
+pub(crate) fn job_notices(list: &JobList, table: &HostTable) -> Vec<String> {
+    let dead_hosts = table.hosts.iter().filter(|host| attention::is_missing(host, table));
+    let silent_hosts = list.silent_hosts.iter().chain(dead_hosts.map(|host| &host.name)).cloned().collect();
+    let omissions = JobList {
+        silent_hosts,
+        older_hosts: list.older_hosts.clone(),
+        hides_names: list.hides_names,
+        omitted_jobs: list.omitted_jobs,
+        ..JobList::default()
+    };
+    jobs::notices(&omissions, CommonDomain::of(&table.hosts))
+}
+
 /// Like [`request_expired_hosts`], but empty if the daemon keeps no history.
 pub(crate) fn fetch_expired_hosts(settings: &LoadedSettings, daemon: &DaemonSelector) -> Vec<HostView> {
     settings.request(daemon, request_expired_hosts).map(|answer| answer.reply).unwrap_or_default()
@@ -58,7 +88,7 @@ pub(crate) fn request_expired_hosts(client: &mut Client) -> Result<Vec<HostView>
         return Ok(Vec::new());
     }
 
-    let events = client.history(&HistoryQuery::Events)?.events;
+    let events = client.history_of_period(None, HistoryPeriod::last(HistoryPeriod::DOWN_HOST_SECONDS))?.events;
     // The rows are useful even without readings.
     let last_rows = client.down_hosts().map(|table| table.hosts).unwrap_or_default();
 

@@ -127,8 +127,7 @@ impl HostView {
         self.address.is_unspecified()
     }
 
-    /// Whether the history lists this host as down for more than a day. It raises no alarm, because it may have been
-    /// removed for good.
+    /// Whether the history lists this host as down for more than a day, after which no daemon keeps its readings.
     pub(crate) fn is_long_gone(&self) -> bool {
         self.lacks_readings() && self.age_hundredths > HistoryPeriod::DAY_SECONDS * 100
     }

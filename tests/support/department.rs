@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use peermon::facts::{Drain, Gpu, Gpus, HealthCheckLevel, HealthCheckResult, HostFlags, SchedulingPolicy};
 use peermon::history::History;
+use peermon::model::job::JobList;
 use peermon::model::{DaemonStatus, HostState, HostView, NodeId, StateCounts, Timestamp};
 use peermon::wire::client::HostTable;
 
@@ -100,7 +101,15 @@ pub fn state() -> DaemonState {
     let mut down_hosts = rows_at(0, READINGS_SECONDS);
     down_hosts.retain(|host| !host.state.is_available());
     down_hosts.sort_by_key(|host| host.id);
-    DaemonState { table, status, history: HISTORY.clone(), now: time_ago(0), down_hosts, checkup: None }
+    DaemonState {
+        table,
+        status,
+        history: HISTORY.clone(),
+        now: time_ago(0),
+        down_hosts,
+        checkup: None,
+        jobs: JobList::default(),
+    }
 }
 
 fn host(short_name: &str, room: &str, cores: u32, memory_gib: u32) -> HostView {

@@ -118,7 +118,7 @@ impl ExampleRunner {
                 "toml" => {
                     self.run(&format!("cat >>~/.config/peermon/peermon.toml <<'END'\n{text}\nEND"));
                 }
-                "bash" | "ssh_config" => {}
+                "bash" | "crontab" | "ssh_config" => {}
                 other => panic!("unknown kind of code block: '{other}'"),
             }
         }

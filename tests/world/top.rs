@@ -154,7 +154,7 @@ fn sorts_and_filters_500_hosts_on_small_terminal() {
     pane.wait_for_screen("the filter applies while typing", |lines| {
         screen_contains(lines, "node010")
             && !screen_contains(lines, "node009")
-            && screen_contains(lines, "1 of 500 hosts")
+            && screen_contains(lines, "gpus_free>0_  (1 of 500 hosts)")
     });
     pane.press(&["Escape"]);
     // Read together with the next key, Escape would mean Alt.
@@ -709,7 +709,8 @@ fn show_command_prints_labels_and_drain_expiry() {
 fn top_applies_and_validates_filter_options() {
     let daemon = example::lab(12);
     let (_, text) = run(&daemon, "top --view gpus --gpu a100");
-    assert_eq!((text.matches("A100").count(), text.lines().count()), (8, 10), "{text}");
+    assert_eq!((text.matches("A100").count(), text.lines().count()), (8, 11), "{text}");
+    assert!(text.ends_with("not listed: node9\n"), "{text}");
     for (args, expected) in [("top --group rom", "room, seat"), ("top --pool big", "unknown pool")] {
         let (code, text) = run(&daemon, args);
         assert!(code == 2 && text.contains(expected), "{args}: {text}");
@@ -747,6 +748,23 @@ fn gpu_view_finds_a_user_before_a_model() {
     pane.wait_for_screen("all GPUs", |lines| gpu_count(lines) == 10);
     pane.send("/ada\r");
     pane.wait_for_screen("ada's GPUs", |lines| gpu_count(lines) == 2);
+}
+
+#[test]
+fn every_view_reads_the_same_words() {
+    let daemon = mixed_lab::start();
+    for (view, filter, result) in [
+        ("hosts", "in use", "(1 of 9 hosts)"),
+        ("hosts", "ada gpu1 login", "(2 of 9 hosts)"),
+        ("gpus", "gpu1 free", "(1 of 9 hosts)"),
+        ("jobs", "ada", "1 of 3 jobs"),
+        ("jobs", "user == ada", "not applied"),
+    ] {
+        let Some(pane) = Pane::open(100, 30, &daemon.socket(), &format!("--view {view}")) else { return };
+        pane.wait_for_screen("a table", |lines| screen_contains(lines, "gpu1"));
+        pane.send(&format!("/{filter}\r"));
+        pane.wait_for_screen(filter, |lines| screen_contains(lines, filter) && screen_contains(lines, result));
+    }
 }
 
 #[test]

@@ -59,6 +59,8 @@ pub struct DetachedJobDetails {
     pub command: Vec<String>,
     /// The same, quoted for a shell.
     pub command_text: String,
+    /// The words that tell the job from others of its name, such as `--lr 0.1`. See `command_differences`.
+    pub difference: Option<String>,
     /// The working directory, unless an earlier release submitted the job.
     pub directory: Option<String>,
     /// The options of `run`, quoted for a shell.
@@ -185,12 +187,11 @@ impl JobRow<'_> {
     }
 
     /// The text under each of [`HEADINGS`], which is empty if there is nothing to show.
-    ///
-    /// COMMAND shows `difference`, the words that tell the job from similar ones, such as `--lr 0.1`.
-    fn cells(self, show_user: bool, difference: Option<String>, layout: Layout) -> [String; HEADINGS.len()] {
+    fn cells(self, show_user: bool, layout: Layout) -> [String; HEADINGS.len()] {
         let job = self.summary;
         let unnamed_command =
             if job.label.is_none() { self.record.map(|record| shorten_command(&record.command_text)) } else { None };
+        let difference = self.record.and_then(|record| record.difference.clone());
         let (name, command) = match (layout, unnamed_command, difference) {
             (Layout::Terminal, command, difference) => (command, difference),
             (Layout::Pipe, Some(command), Some(difference)) => (None, Some(format!("{command}: {difference}"))),
@@ -253,7 +254,7 @@ pub(super) fn format_resources(Resources { gpus, cpus, memory_mib }: Resources) 
 /// An aligned table without the columns that are empty in every row. Empty if there are no rows.
 #[must_use]
 pub fn format_table(rows: &[JobRow<'_>], show_user: bool, style: ColourStyle) -> String {
-    format_rows(rows, show_user, &command_differences(rows), Layout::Pipe, style)
+    format_rows(rows, show_user, Layout::Pipe, style)
 }
 
 /// Like [`format_table`], but narrower, and with totals. If `may_fold`, a long list keeps only what is new or needs attention.
@@ -282,7 +283,7 @@ pub fn format_for_terminal(rows: &[JobRow<'_>], show_user: bool, may_fold: bool,
         }
     }
 
-    let mut text = format_rows(&shown_rows, show_user, &command_differences(rows), Layout::Terminal, style);
+    let mut text = format_rows(&shown_rows, show_user, Layout::Terminal, style);
     if shown_rows.len() < rows.len() {
         let hidden_count = rows.len() - shown_rows.len();
         text += &format!("({hidden_count} not shown; to list them, use --state or a pipe)\n");
@@ -299,22 +300,17 @@ pub fn format_for_terminal(rows: &[JobRow<'_>], show_user: bool, may_fold: bool,
     text
 }
 
-fn command_differences(rows: &[JobRow<'_>]) -> BTreeMap<JobId, String> {
-    sweeps::differences(rows.iter().filter_map(|row| {
-        let command = &row.record?.command_text;
-        Some((row.summary.id, row.summary.label.clone().unwrap_or_else(|| shorten_command(command)), command.clone()))
+/// Takes the id, name and quoted command of each job. Jobs without a name are compared if their commands look alike.
+pub(crate) fn command_differences<'a>(jobs: impl Iterator<Item = (JobId, &'a str, String)>) -> BTreeMap<JobId, String> {
+    sweeps::differences(jobs.map(|(id, name, command)| {
+        let title = if name.is_empty() { shorten_command(&command) } else { name.to_owned() };
+        (id, title, command)
     }))
 }
 
-fn format_rows(
-    rows: &[JobRow<'_>],
-    show_user: bool,
-    differences: &BTreeMap<JobId, String>,
-    layout: Layout,
-    style: ColourStyle,
-) -> String {
+fn format_rows(rows: &[JobRow<'_>], show_user: bool, layout: Layout, style: ColourStyle) -> String {
     let styled_cells = |row: &JobRow<'_>| {
-        let mut cells = row.cells(show_user, differences.get(&row.summary.id).cloned(), layout).map(Cell::from);
+        let mut cells = row.cells(show_user, layout).map(Cell::from);
         for (cell, heading) in cells.iter_mut().zip(HEADINGS) {
             if heading == "STATE" {
                 cell.emphasis = state_emphasis(row.summary.state);
@@ -416,7 +412,6 @@ pub fn notices(list: &JobList, domain: CommonDomain<'_>) -> Vec<String> {
                 .to_owned()
         }),
         names(&list.silent_hosts).map(|names| format!("{names} did not answer, so jobs there are not listed")),
-        names(&list.older_hosts).map(|names| format!("the daemon did not ask {names}, so jobs there are not listed")),
         (list.omitted_jobs > 0)
             .then(|| format!("the list is too long; {} more jobs are not listed", list.omitted_jobs)),
     ];

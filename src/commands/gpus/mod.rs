@@ -4,17 +4,15 @@ pub mod args;
 
 use crate::cli::args::ChooseArgs;
 use crate::cli::console::Console;
-use crate::cli::down_hosts::is_down;
+use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::job_list::OwnGpuCache;
 use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::render::names::HostNamingMode;
-use crate::client::HostTable;
 use crate::facts::{GpuState, Gpus, gpu_inventory};
 use crate::model::parse::hostlist::{HostList, natural_order};
-use crate::model::{HostState, HostView};
 use args::GpusArgs;
 
 /// Prints the GPUs of the selected hosts.
@@ -71,8 +69,11 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
     }
 
     // With `--json`, stay quiet, because cron would mail the note on every run.
-    if !args.free && !args.json {
-        report_down_hosts(&hosts, &table, console);
+    if !args.free
+        && !args.json
+        && let Some(notice) = down_hosts::gpu_notice(hosts.iter().copied(), &table)
+    {
+        console.info(notice);
     }
 
     if rows.is_empty() {
@@ -82,19 +83,6 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
         query.check_enough_hosts(&ranking, &table, None)?;
     }
     Ok(Exit::Success)
-}
-
-/// Names those of `hosts` that are down and have GPUs, or may have some because their readings are lost.
-fn report_down_hosts(hosts: &[&HostView], table: &HostTable, console: &Console) {
-    // A suspect host is not named, because its GPUs are still listed.
-    let down_hosts = hosts.iter().filter(|host| host.state != HostState::Suspect && is_down(host, table));
-    let gpu_hosts = down_hosts
-        .filter(|host| host.lacks_readings() || Gpus::from_host(host).is_some_and(|gpus| !gpus.list.is_empty()));
-
-    let names = CommonDomain::of(&table.hosts).fold(gpu_hosts.map(|host| host.name.as_str()));
-    if !names.is_empty() {
-        console.info(format_args!("down, so any GPUs are not listed: {names}"));
-    }
 }
 
 fn no_gpus_error(only_free: bool, inventory: &str) -> Failure {

@@ -12,10 +12,9 @@ use super::listing::Listing;
 use super::pager::{line_break_offset, scroll_delta, wrap_text};
 use super::table::draw_text;
 use super::theme::{CYAN, Theme, YELLOW};
+use crate::cli::down_hosts;
 use crate::cli::render::ColourStyle;
 use crate::cli::render::jobs::{self, JobRow};
-use crate::cli::search;
-use crate::model::HostName;
 use crate::model::job::{JobList, JobState, JobSummary};
 
 /// The totals take at most this part of the screen.
@@ -171,20 +170,22 @@ impl JobsView {
             listing.filters.is_empty() || job.hosts.is_empty() || job.hosts.iter().any(|host| hosts.contains(host))
         };
 
-        let text = filters.as_ref().map_or("", |(text, ..)| text);
-        let named_hosts = search::named_hosts(text, &listing.table, true);
-        let is_match = |job: &JobSummary| {
-            matches_text(job, text) || job.hosts.iter().any(|host| named_hosts.contains(&host.as_str().to_lowercase()))
-        };
-        let matching_jobs = list.jobs.iter().filter(|job| is_on_selected_host(job) && is_match(job));
+        let matches = listing.typed_filter().jobs(&list.jobs);
+        let is_match = |index: usize| matches.as_ref().map_or(true, |matches| matches[index]);
+        let matching_jobs =
+            list.jobs.iter().enumerate().filter(|(index, job)| is_on_selected_host(job) && is_match(*index));
         let domain = listing.domain();
-        let rows: Vec<JobRow<'_>> = matching_jobs.map(|job| JobRow { domain, ..job.into() }).collect();
+        let rows: Vec<JobRow<'_>> = matching_jobs.map(|(_, job)| JobRow { domain, ..job.into() }).collect();
 
         let lines = |table: String| table.lines().map(str::to_owned).collect();
         self.totals = lines(jobs::format_totals(&jobs::totals_by_user(&rows), ColourStyle::Plain));
         self.jobs = lines(jobs::format_table(&rows, true, ColourStyle::Plain));
         self.job_waiting_flags = rows.iter().map(|row| row.summary.state == JobState::Waiting).collect();
-        self.notices = jobs::notices(&list, domain).iter().map(|notice| format!("Note: {notice}\n")).collect();
+        let notices = down_hosts::job_notices(&list, &listing.table);
+        self.notices = notices.iter().map(|notice| format!("Note: {notice}\n")).collect();
+        if let Err(error) = &matches {
+            self.notices += &format!("Filter not applied: {error}\n");
+        }
 
         let waiting = self.job_waiting_flags.iter().filter(|is_waiting| **is_waiting).count();
         let counts = format!("{} running, {waiting} waiting", rows.len() - waiting);
@@ -233,11 +234,4 @@ fn visible_part(line: &str, first_column: usize, width: usize) -> &str {
 
 fn skip_chars(line: &str, count: usize) -> &str {
     line.char_indices().nth(count).map_or("", |(offset, _)| &line[offset..])
-}
-
-/// Whether lower-case `text` is the state of `job`, or part of its id, name, user or of one of its hosts.
-fn matches_text(job: &JobSummary, text: &str) -> bool {
-    let names = job.label.iter().chain(&job.user).map(String::as_str).chain(job.hosts.iter().map(HostName::as_str));
-    let id = job.id.to_string();
-    job.state.name() == text || names.chain([id.as_str()]).any(|name| name.to_lowercase().contains(text))
 }

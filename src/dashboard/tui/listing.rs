@@ -12,9 +12,10 @@ use clap::ValueEnum;
 
 use super::header::Header;
 use super::table::ColumnContents;
+use crate::cli::down_hosts;
 use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::gpus::{self, GpuRow};
-use crate::cli::search::{self, GpuSearch};
+use crate::cli::search::Search;
 use crate::cli::trends::LoadTrendByHost;
 use crate::client::HostTable;
 use crate::facts::{Gpus, UserPresence};
@@ -95,7 +96,8 @@ pub(crate) struct Listing {
     /// The typed filter. It has no effect while it is invalid.
     pub search: String,
     pub search_error: Option<String>,
-    gpu_search: GpuSearch,
+    /// The GPUs of each host that the typed filter matches. `None` unless it is valid and filters the GPU view.
+    matching_gpus: Option<Vec<Vec<GpuRow>>>,
     host_indices_by_name: Vec<usize>,
     pub matching_host_indices: Vec<usize>,
     pub rows: Vec<Row>,
@@ -126,7 +128,7 @@ impl Listing {
             filters,
             search: String::new(),
             search_error: None,
-            gpu_search: GpuSearch::All,
+            matching_gpus: None,
             host_indices_by_name: Vec::new(),
             matching_host_indices: Vec::new(),
             rows: Vec::new(),
@@ -200,6 +202,19 @@ impl Listing {
         self.current = None;
         self.header.take();
         self.refresh_rows_and_cursor();
+    }
+
+    pub(super) fn typed_filter(&self) -> Search<'_> {
+        Search { text: &self.search, table: &self.table, show_users: true }
+    }
+
+    /// A line that names the down hosts whose GPUs the GPU view lacks, or nothing.
+    pub(super) fn gpu_notice(&self) -> String {
+        if self.view != View::Gpus {
+            return String::new();
+        }
+        let notice = down_hosts::gpu_notice(&self.table.hosts, &self.table);
+        notice.map(|notice| format!("Note: {notice}\n")).unwrap_or_default()
     }
 
     /// The domain that the screen omits from host names.
@@ -338,14 +353,13 @@ impl Listing {
 
     /// For each host, whether the typed filter matches it or, in the GPU view, one of its GPUs.
     fn apply_search(&mut self) -> Result<Vec<bool>, String> {
-        self.gpu_search = GpuSearch::All;
+        self.matching_gpus = None;
         if self.view != View::Gpus || self.search.trim().is_empty() {
-            return search::match_hosts_to_search(&self.search, &self.table, true);
+            return self.typed_filter().hosts();
         }
 
-        self.gpu_search = GpuSearch::new(&self.search, &self.table, true)?;
-        let hosts = self.table.hosts.iter().enumerate();
-        Ok(hosts.map(|(index, host)| gpus::rows(host).iter().any(|gpu| self.gpu_search.matches(index, gpu))).collect())
+        let matching_gpus = self.typed_filter().gpus()?;
+        Ok(self.matching_gpus.insert(matching_gpus).iter().map(|gpus| !gpus.is_empty()).collect())
     }
 
     fn filter_and_sort(&mut self) {
@@ -380,8 +394,10 @@ impl Listing {
         let hosts = &self.table.hosts;
         let domain = CommonDomain::of(hosts);
         let gpu_rows = |index: &usize| {
-            let mut rows = if self.view == View::Gpus { gpus::rows(&hosts[*index]) } else { Vec::new() };
-            rows.retain(|gpu| self.gpu_search.matches(*index, gpu));
+            let mut rows = match &self.matching_gpus {
+                Some(matching_gpus) => matching_gpus[*index].clone(),
+                None => gpus::rows(&hosts[*index]),
+            };
             for gpu in &mut rows {
                 gpu.host = domain.strip(&gpu.host).to_owned();
             }

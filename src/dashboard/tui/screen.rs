@@ -31,7 +31,7 @@ pub const KEY_HELP: &[(&str, &str)] = &[
     ("Tab", "Switch between hosts, GPUs and jobs"),
     ("Left, Right", "Scroll the jobs sideways"),
     ("L", "Group by the next label"),
-    ("/, \\, F4", "Filter by name, label, GPU model, user or --where expression"),
+    ("/, \\, F4", "Filter by name, state, user, label, GPU model or expression"),
     ("Esc", "Clear tags and the typed filter, then command-line filters"),
     ("B N C M g U A", "Sort by best, name, CPU load, memory, GPUs, users or age"),
     ("same key again", "Reverse the order"),
@@ -376,7 +376,7 @@ impl Screen {
         let height = usize::from(window.height - header_height);
         let table_height = self.listing.rows.len() + 1 + usize::from(FRAME_SIZE);
 
-        let footer = self.filter_status_text() + &self.prompt_text();
+        let footer = self.listing.gpu_notice() + &self.filter_status_text() + &self.prompt_text();
         let spare_height = height.saturating_sub(table_height + wrap_text(&footer, self.width()).len());
         self.has_host_pane = spare_height >= host_pane::HEIGHT_MIN.into() && self.listing.selected_host().is_some();
         let footer = self.selected_problem_text() + &footer;

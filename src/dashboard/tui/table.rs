@@ -238,10 +238,12 @@ pub(super) fn draw(listing: &Listing, now: Timestamp, first_row: usize, area: Re
     let gpu_bars = GpuBars::new(&listing.gpu_heading, gpu_texts, width.saturating_sub(TAG_MARKER_WIDTH));
 
     let heading_area = text_area(area.y);
+    let has_filter = !listing.filters.is_empty() || !listing.search.trim().is_empty();
     match (listing.view, listing.rows.is_empty()) {
         (View::Hosts, true) => Span::styled("No matching hosts", BOLD).render(heading_area, buffer),
         (View::Jobs, _) => {}
-        (View::Gpus, true) => Span::styled("No matching GPUs", BOLD).render(heading_area, buffer),
+        (View::Gpus, true) if has_filter => Span::styled("No matching GPUs", BOLD).render(heading_area, buffer),
+        (View::Gpus, true) => Span::styled("No live host reports a GPU", BOLD).render(heading_area, buffer),
         (View::Gpus, false) => Span::styled(gpu_bars.heading(), BOLD).render(heading_area, buffer),
         (View::Hosts, false) => draw_cells(&columns, heading_area, buffer, |column, _| {
             let is_sort_column = column.sort_key() == Some(listing.sort);
@@ -298,7 +300,7 @@ pub(crate) fn render_as_text(listing: &Listing, width: u16, theme: Theme) -> Str
     let mut buffer = Buffer::empty(Rect::new(0, 0, width, height));
     draw(listing, listing.fetched_at, 0, buffer.area, theme, &mut buffer);
     let lines: String = (0..height).map(|y| line_to_text(&buffer, y, theme) + "\n").collect();
-    format!("{}\n{lines}", format_totals(listing, &listing.matching_host_indices))
+    format!("{}\n{lines}{}", format_totals(listing, &listing.matching_host_indices), listing.gpu_notice())
 }
 
 /// One line of `buffer` as text, with ANSI colours if enabled.

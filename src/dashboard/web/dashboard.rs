@@ -1,19 +1,19 @@
 //! The data that the dashboard polls. It is not a stable interface; `assets/api.js` declares the matching types.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::Serialize;
 
 use super::assets;
 use super::seats::Room;
-use crate::cli::attention;
 use crate::cli::host_table::is_loopback_only_host;
+use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::render::host_details::note;
-use crate::cli::search::{self, GpuSearch, state_label};
-use crate::client::HostTable;
+use crate::cli::search::{Search, availability, state_label};
+use crate::cli::{attention, down_hosts};
 use crate::facts::{Problem, QueueState, UserPresence, disk_used};
-use crate::model::NodeId;
+use crate::model::{HistoryReply, LabEvent, NodeId};
 use crate::scheduler::placement::Ranking;
 
 #[derive(Serialize)]
@@ -24,9 +24,12 @@ struct Overview<'a> {
     /// Whether the hosts are those of `peermon demo`.
     simulated: bool,
     lists_jobs: bool,
+    shows_users: bool,
     filter_error: Option<&'a String>,
-    /// The hosts whose jobs and events match the filter.
-    named_hosts: BTreeSet<String>,
+    gpu_filter_error: Option<&'a String>,
+    /// A host list that selects the GPUs of the matching hosts.
+    gpu_hosts: String,
+    gpu_notice: Option<String>,
     rooms: &'a [Room],
     hosts: Vec<HostSummary<'a>>,
 }
@@ -36,7 +39,10 @@ struct HostSummary<'a> {
     name: &'a str,
     status: &'static str,
     state: &'static str,
+    availability: &'static str,
     matches: bool,
+    /// Whether the filter matches its name and labels alone.
+    is_named: bool,
     /// The position among the eligible hosts, starting at 1.
     rank: Option<usize>,
     age_seconds: u64,
@@ -66,17 +72,21 @@ struct GpuSummary {
     matches: bool,
 }
 
-/// A JSON summary of every host. If `filter` is invalid, all hosts match and the error is included.
-pub(super) fn overview_json(
-    table: &HostTable,
-    ranking: &Ranking<'_>,
-    filter: &str,
-    rooms: &[Room],
-    show_users: bool,
-    simulated: bool,
-) -> String {
-    let search_matches = search::match_hosts_to_search(filter, table, show_users);
-    let gpu_search = GpuSearch::new(filter, table, show_users).unwrap_or_default();
+#[derive(Serialize)]
+pub(super) struct EventLog {
+    since_seconds: u64,
+    /// The matching events, oldest first.
+    events: Vec<LabEvent>,
+    total: usize,
+    filter_error: Option<String>,
+}
+
+/// A JSON summary of every host. If the filter is invalid, all hosts match and the error is included.
+pub(super) fn overview_json(search: &Search<'_>, ranking: &Ranking<'_>, rooms: &[Room], simulated: bool) -> String {
+    let Search { table, show_users, .. } = *search;
+    let host_matches = search.hosts();
+    let matching_gpus = search.gpus();
+    let named_hosts = search.named_hosts();
     let ranks: BTreeMap<NodeId, usize> = ranking.eligible.iter().map(|ranked| ranked.host.id).zip(1..).collect();
 
     let hosts = table.hosts.iter().enumerate().map(|(index, host)| {
@@ -85,13 +95,16 @@ pub(super) fn overview_json(
         let presence = if show_users && is_up { UserPresence::from_host(host) } else { None };
         let mib_to_bytes = |mib: u32| u64::from(mib) << 20;
         let problems = Problem::list(host);
-        let gpus = gpus::rows(host).into_iter().map(|row| GpuSummary { matches: gpu_search.matches(index, &row), row });
+        let is_match = |row: &GpuRow| matching_gpus.as_ref().map_or(true, |gpus| gpus[index].contains(row));
+        let gpus = gpus::rows(host).into_iter().map(|row| GpuSummary { matches: is_match(&row), row });
 
         HostSummary {
             name: host.name.as_str(),
             status: state_label(host),
             state: host.state.as_str(),
-            matches: search_matches.as_ref().map_or(true, |search_matches| search_matches[index]),
+            availability: availability(host, show_users),
+            matches: host_matches.as_ref().map_or(true, |matches| matches[index]),
+            is_named: named_hosts[index],
             rank: ranks.get(&host.id).copied(),
             age_seconds: host.age_hundredths / 100,
             load: if is_up { host.load1_hundredths.map(|load| f64::from(load) / 100.0) } else { None },
@@ -111,15 +124,46 @@ pub(super) fn overview_json(
         }
     });
 
+    let hosts: Vec<_> = hosts.collect();
+    let gpu_hosts = hosts.iter().filter(|host| host.matches && !host.gpus.is_empty()).map(|host| host.name);
+
     let overview = Overview {
         assets: &assets::ASSETS_HASH,
         isolated: table.isolated && !is_loopback_only_host(table),
         simulated,
         lists_jobs: table.hosts.iter().any(|host| host.state.is_available()),
-        filter_error: search_matches.as_ref().err(),
-        named_hosts: search::named_hosts(filter, table, show_users),
+        shows_users: show_users,
+        filter_error: host_matches.as_ref().err(),
+        gpu_filter_error: matching_gpus.as_ref().err(),
+        gpu_hosts: CommonDomain::of(&table.hosts).fold(gpu_hosts),
+        gpu_notice: down_hosts::gpu_notice(&table.hosts, table),
         rooms,
-        hosts: hosts.collect(),
+        hosts,
     };
     serde_json::to_string(&overview).expect("plain data serialises")
+}
+
+/// The data of the events view. If the filter is invalid, all events are listed and the error is included.
+pub(super) fn event_log(history: HistoryReply, search: &Search<'_>) -> EventLog {
+    let HistoryReply { since_seconds, mut events, .. } = history;
+    explain_departures(&mut events);
+    let total = events.len();
+
+    let matches = search.events(&events);
+    if let Ok(matches) = &matches {
+        let mut matches = matches.iter();
+        events.retain(|_| matches.next() == Some(&true));
+    }
+    EventLog { since_seconds, events, total, filter_error: matches.err() }
+}
+
+/// Gives a reason to each event of a host that went down, which has none or carries its seat label instead.
+pub(super) fn explain_departures(events: &mut [LabEvent]) {
+    for event in events.iter_mut().filter(|event| event.reason.is_empty() || event.reason.starts_with("seat=")) {
+        match event.what.as_str() {
+            "left" => event.reason = "Shut down".to_owned(),
+            "suspected" | "dead" => event.reason = "Stopped responding".to_owned(),
+            _ => {}
+        }
+    }
 }

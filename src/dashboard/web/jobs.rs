@@ -7,10 +7,11 @@ use crossbeam::channel::{self, Receiver, Sender};
 use serde::Serialize;
 
 use super::privacy::anonymize_jobs;
+use crate::cli::down_hosts;
 use crate::cli::host_query::HostQuery;
 use crate::cli::job_list::JobListCache;
-use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::jobs::{self, JobJson, JobRow, UserTotals};
+use crate::cli::search::Search;
 use crate::model::job::JobList;
 use crate::model::job_list::JobScope;
 use crate::os::threads;
@@ -50,26 +51,38 @@ impl JobSource {
         Ok(jobs::format_json(&rows(&list), &list))
     }
 
-    /// The data of the dashboard's jobs view.
-    pub(super) fn dashboard_json(&mut self, show_users: bool) -> Result<String, String> {
+    /// The data of the dashboard's jobs view. If the filter is invalid, all jobs match and the error is included.
+    pub(super) fn dashboard_json(&mut self, search: &Search<'_>) -> Result<String, String> {
         #[derive(Serialize)]
         struct JobsResponse<'a> {
             jobs: Vec<JobJson<'a>>,
+            matches: Vec<bool>,
+            filter_error: Option<String>,
+            /// The totals of the matching jobs.
             users: Vec<UserTotals<'a>>,
             notices: Vec<String>,
         }
 
         let list = self.fetch()?;
         let rows = rows(&list);
-        let mut notices = jobs::notices(&list, CommonDomain::default());
-        if list.hides_names && !show_users {
+        let (matches, filter_error) = match search.jobs(&list.jobs) {
+            Ok(matches) => (matches, None),
+            Err(error) => (vec![true; rows.len()], Some(error)),
+        };
+        let matching_rows: Vec<_> =
+            rows.iter().zip(&matches).filter(|(_, is_match)| **is_match).map(|(row, _)| *row).collect();
+
+        let mut notices = down_hosts::job_notices(&list, search.table);
+        if list.hides_names && !search.show_users {
             // The first notice is the one about hidden names.
             notices[0] = "this server hides the names of users and jobs (see peermon serve --people)".to_owned();
         }
 
         let response = JobsResponse {
             jobs: rows.iter().map(JobJson::from).collect(),
-            users: jobs::totals_by_user(&rows),
+            matches,
+            filter_error,
+            users: jobs::totals_by_user(&matching_rows),
             notices,
         };
         Ok(serde_json::to_string(&response).expect("plain data serialises"))

@@ -15,6 +15,7 @@ use super::{assets, dashboard, feeds};
 use crate::cli::demo;
 use crate::cli::render::names::HostNamingMode;
 use crate::cli::render::{self, ColourStyle};
+use crate::cli::search::Search;
 use crate::client::HostTable;
 use crate::facts::{FIELDS, Field, UserPresence};
 use crate::model::parse::hostlist::natural_order;
@@ -89,19 +90,24 @@ impl WebApp {
             return Ok(Reply::error(StatusCode::BAD_REQUEST, "seconds must be a whole number"));
         };
 
+        let snapshot = self.source.snapshot_with_down_hosts()?;
+        let search =
+            Search { text: query.get("q").unwrap_or_default(), table: &snapshot.table, show_users: self.show_users };
+
         Ok(Reply::json(match name {
             "overview" => {
-                let table = &self.source.snapshot_with_down_hosts()?.table;
-                let filter = query.get("q").unwrap_or_default();
-                let ranking = self.source.query.rank(table);
+                let ranking = self.source.query.rank(search.table);
                 let is_demo = demo::is_demo(&self.source.query.daemon);
-                dashboard::overview_json(table, &ranking, filter, &self.rooms, self.show_users, is_demo)
+                dashboard::overview_json(&search, &ranking, &self.rooms, is_demo)
             }
             "host" => self.host_details(query.get("name").unwrap_or_default(), period, is_own_request)?.to_string(),
-            "jobs" => self.jobs.dashboard_json(self.show_users)?,
+            "jobs" => self.jobs.dashboard_json(&search)?,
             "usage" => json!(HistorySummary { hosts: Vec::new(), ..self.source.summary(period)? }).to_string(),
             "trends" => json!(self.source.trends().ok()).to_string(),
-            "events" => json!(self.source.history(None, period).ok()).to_string(),
+            "events" => {
+                json!(self.source.history(None, period).ok().map(|history| dashboard::event_log(history, &search)))
+                    .to_string()
+            }
             _ => return Ok(not_found()),
         }))
     }
@@ -136,7 +142,10 @@ impl WebApp {
         if let Some(fields) = &mut fields {
             fields.retain(|name, _| self.is_field_visible(name));
         }
-        let history = self.host_history(name, &snapshot.table, period);
+        let mut history = self.host_history(name, &snapshot.table, period);
+        if let Some(history) = &mut history {
+            dashboard::explain_departures(&mut history.events);
+        }
         Ok(json!({
             "fields": fields,
             "lists_jobs": lists_jobs,

@@ -79,8 +79,6 @@ impl DataSource {
         let mut snapshot = self.snapshot()?;
         let cached_down_hosts = self.down_hosts_cache.get(HISTORY_CACHE_TTL, || {
             let mut hosts = down_hosts::fetch_expired_hosts(&self.query.settings, &self.query.daemon);
-            // The dashboard and the metrics raise alarms, which a retired host must not keep up for days.
-            hosts.retain(|host| !host.is_long_gone());
             if !self.show_users {
                 hosts.iter_mut().for_each(anonymize_host);
             }

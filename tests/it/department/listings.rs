@@ -48,17 +48,19 @@ fn show_dates_a_crash_before_the_weekend() {
 }
 
 #[test]
-fn alarms_end_after_a_day() {
+fn alarms_last_while_a_host_is_listed() {
     for daemon in [department::daemon(), department::restarted_daemon()] {
         for format in ["nagios", "checkmk"] {
             let line = run(&daemon, &format!("query --output {format}")).stdout;
-            assert!(line.contains("39 of 40 hosts") && line.contains("gpu-3") && !line.contains("yew"), "{line}");
+            assert!(line.contains("39 of 42 hosts") && line.contains("gpu-") && line.contains("yew"), "{line}");
+            // elm crashed five days ago, and lab-c03-15 was shut down.
+            assert!(!line.contains("elm") && !line.contains("c03-15"), "{line}");
         }
     }
 }
 
 #[test]
-fn metrics_forget_a_host_after_a_day() {
+fn metrics_keep_a_host_while_it_is_listed() {
     let (sandbox, daemon) = (Sandbox::new(), department::daemon());
     let socket = daemon.socket().with_file_name("web.sock");
     let mut command = sandbox.peermon(&format!("serve --listen unix:{}", socket.display()));
@@ -68,7 +70,17 @@ fn metrics_forget_a_host_after_a_day() {
     stream.write_all(b"GET /metrics?all=1 HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
     let mut metrics = String::new();
     stream.read_to_string(&mut metrics).unwrap();
-    assert!(metrics.contains("gpu-3.") && !metrics.contains("yew."), "{metrics}");
+    assert!(metrics.contains("gpu-3.") && !metrics.contains("elm."), "{metrics}");
+    assert!(metrics.contains(r#"peermon_state{instance="yew.cs.example.edu",state="dead"} 1"#), "{metrics}");
+}
+
+#[test]
+fn lists_of_jobs_and_gpus_name_dead_hosts() {
+    let daemon = department::daemon();
+    let silent = "yew,gpu-[3-4] did not answer";
+    assert!(run(&daemon, "jobs --all").stderr.contains(silent));
+    assert!(run(&daemon, "top --view jobs").stdout.contains(silent));
+    assert!(line_with(&run(&daemon, "top --view gpus").stdout, "are not listed").contains("gpu-[3-4]"));
 }
 
 #[test]

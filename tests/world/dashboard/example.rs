@@ -121,13 +121,16 @@ pub fn lab(size: u32) -> FakeDaemon {
     FakeDaemon::with_behavior(Behavior::WithHistory(Arc::new((table(table_at(&hosts, 0)), history, time_ago(0)))))
 }
 
-/// node2 was fully loaded until it died nine days ago.
-pub fn lab_with_retired_host() -> FakeDaemon {
+/// node2, at seat B12-7, was fully loaded until it died `days` ago.
+pub fn lab_with_dead_host(days: u32) -> FakeDaemon {
     let mut history = History::new(time_ago(12 * DAY_SECONDS), 720, false);
     history.set_sample_interval(Duration::from_secs(300));
     for seconds_ago in (0..=12 * DAY_SECONDS).rev().step_by(300) {
-        let state = if seconds_ago > 9 * DAY_SECONDS { HostState::Fresh } else { HostState::Dead };
-        let hosts = [rows::host("node1"), HostView { state, ..rows::host_with_load("node2", 4.0, 4, 8) }];
+        let state = if seconds_ago > days * DAY_SECONDS { HostState::Fresh } else { HostState::Dead };
+        let hosts = [
+            rows::host("node1"),
+            HostView { state, labels: vec!["seat=B12-7".parse().unwrap()], ..rows::host_with_load("node2", 4.0, 4, 8) },
+        ];
         history.record_host_samples(time_ago(seconds_ago), hosts.into_iter());
     }
     FakeDaemon::with_behavior(Behavior::WithHistory(Arc::new((table(vec![rows::host("node1")]), history, time_ago(0)))))
@@ -166,9 +169,9 @@ pub fn lab_with_markup() -> FakeDaemon {
     FakeDaemon::with_behavior(Behavior::WithHistory(Arc::new((table(vec![host]), history, time_ago(0)))))
 }
 
-/// Two running jobs, and a waiting sweep of 60. One user's name is hidden, and another's and a label have markup.
-pub(super) fn job_list() -> JobList {
-    let job = |number: u64, user: Option<&str>, label: Option<String>, hosts: &[&str]| JobSummary {
+/// A job that runs on `hosts`, or waits if there are none.
+pub(super) fn job(number: u64, user: Option<&str>, label: Option<String>, hosts: &[&str]) -> JobSummary {
+    JobSummary {
         id: JobId::from_random(number),
         user: user.map(str::to_owned),
         is_own: false,
@@ -183,7 +186,11 @@ pub(super) fn job_list() -> JobList {
         reason: hosts.is_empty().then_some(WaitReason::Gpus),
         time_limit_seconds: None,
         pids: Vec::new(),
-    };
+    }
+}
+
+/// Two running jobs, and a waiting sweep of 60. One user's name is hidden, and another's and a label have markup.
+pub(super) fn job_list() -> JobList {
     let mut jobs =
         vec![job(0, Some("<i>user"), Some("<i>label".to_owned()), &["gpu1", "gpu2"]), job(1, None, None, &["gpu3"])];
     jobs.extend((1..=60).map(|number| job(1 + number, Some("ada"), Some(format!("sweep-{number}")), &[])));

@@ -50,7 +50,8 @@ fn phone_shows_times_models_and_memory() {
     let hint_fits = "(filter => { filter.value = filter.placeholder; const fits = filter.scrollWidth <= filter.clientWidth; \
                      filter.value = ''; return fits; })(document.querySelector('#filter'))";
     for (view, selectors) in [
-        ("hosts", &["td.name"][..]),
+        ("hosts", &["td.name", ".cards .badge"][..]),
+        ("jobs", &["td.resources", "td.age"]),
         ("events", &["td.time"]),
         ("gpus", &["td.model", "td.memory", "td.state"]),
         ("rooms", &[".rooms .tile span"]),

@@ -5,17 +5,20 @@ pub mod example;
 mod layout;
 pub mod mixed_lab;
 mod questions;
+mod search;
 
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::{env, fs, io};
 
 use peermon::facts::Drain;
+use peermon::model::job::JobList;
 use peermon::model::{HostState, HostView};
 use serde_json::json;
 
 use crate::fake_daemon::{Behavior, FakeDaemon, table};
-use crate::rows::{host_with_load, with_facts};
+use crate::rows::{host_with_load, with_facts, with_user_count};
 use crate::serve::DemoServer;
 use crate::serve::server::Server;
 use crate::skip;
@@ -169,7 +172,7 @@ fn month_shows_retired_host() {
     if is_browser_missing() {
         return;
     }
-    let daemon = example::lab_with_retired_host();
+    let daemon = example::lab_with_dead_host(9);
     let (_server, browser) = open_page(&daemon, "#/events");
     browser.wait_for_text("No events in the last 1 d");
     browser.interact(".ranges button:last-child", None);
@@ -361,7 +364,7 @@ fn badges_lead_to_their_hosts() {
     browser.wait_for_text("Showing 100 of 301");
 
     // Under a typed filter, a badge counts only the matching hosts.
-    browser.visit(server.port, "#/hosts?q=node26");
+    browser.visit(server.port, "#/hosts?q=node26*");
     browser.wait_for_text("1 down");
     browser.interact("a.badge[href*=down]", None);
     browser.wait_until(&texts_script("td.name"), &json!(["node260"]));
@@ -400,15 +403,16 @@ fn rooms_are_drawn_from_labels_or_seat_plan() {
     }
     let host_at_seat = |name: &str, seat: &str, load| HostView {
         labels: vec![format!("seat={seat}").parse().unwrap()],
-        ..host_with_load(name, load, 8, 64)
+        ..with_user_count(host_with_load(name, load, 8, 64), 0)
     };
     let dead = HostView { state: HostState::Dead, ..host_at_seat("ada", "B12-3", 0.0) };
-    let daemon = FakeDaemon::with_hosts(vec![
+    let hosts = vec![
         host_at_seat("noether", "B12-10", 0.1),
         host_at_seat("gauss", "B12-2", 7.0),
         dead,
         host_at_seat("euler", "C1-1", 0.0),
-    ]);
+    ];
+    let daemon = FakeDaemon::with_behavior(Behavior::WithJobs(Arc::new((table(hosts), JobList::default()))));
     let (_label_server, browser) = open_page(&daemon, "#/rooms");
     let rooms = "[...document.querySelectorAll('.rooms section')].map(room => [room.querySelector('h2').textContent, \
                  [...room.querySelector('div').children].map(seat => seat.innerText.trim().replace(/\\s+/g, ' '))])";

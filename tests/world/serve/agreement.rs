@@ -129,16 +129,15 @@ fn check_free_gpus(views: &Views) {
 }
 
 fn check_users(views: &Views) {
-    for (user, gpus, hosts) in [("ada", &["gpu1", "gpu2"][..], None), ("adam", &["gpu1"], Some(["gpu1"]))] {
+    for (user, gpus, hosts) in
+        [("ada", &["gpu1", "gpu2"][..], &["gpu1", "gpu2", "login"][..]), ("adam", &["gpu1"], &["gpu1"])]
+    {
         for list in [views.run_json("gpus --json"), views.get_json("/api/v1/gpus")] {
             assert_eq!(names(&list["gpus"], "host", |gpu| gpu["user_names"] == json!([user])), gpus);
         }
         assert_eq!(views.metric_hosts("peermon_gpu_user_share_ratio", &format!("user=\"{user}\"")), gpus);
         assert_eq!(views.dashboard_gpus(user), gpus);
-        // Among hosts, `ada` also matches the GPU model.
-        if let Some(hosts) = hosts {
-            assert_eq!(views.dashboard_hosts(user), hosts);
-        }
+        assert_eq!(views.dashboard_hosts(user), hosts);
     }
     assert_eq!(views.dashboard_gpus("reserved"), ["gpu1", "gpu1"]);
     assert_eq!(views.dashboard_gpus("busy"), ["gpu2"]);

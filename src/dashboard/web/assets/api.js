@@ -6,8 +6,11 @@
  * @property {boolean} isolated
  * @property {boolean} simulated
  * @property {boolean} lists_jobs
+ * @property {boolean} shows_users
  * @property {string | null} filter_error
- * @property {string[]} named_hosts The lower-case names of the hosts whose jobs and events match the filter.
+ * @property {string | null} gpu_filter_error
+ * @property {string} gpu_hosts A host list that selects the GPUs of the matching hosts.
+ * @property {string | null} gpu_notice
  * @property {{name: string, rows: (string | null)[][]}[]} rooms
  * @property {Host[]} hosts
  */
@@ -17,7 +20,9 @@
  * @property {string} name
  * @property {"up" | "down" | "drained" | "collector"} status
  * @property {"fresh" | "late" | "suspect" | "left" | "dead"} state
+ * @property {string} availability The word on its tile.
  * @property {boolean} matches
+ * @property {boolean} is_named Whether the filter matches its name and labels alone.
  * @property {number | null} rank Null if the host is not eligible.
  * @property {number} age_seconds
  * @property {number | null} load
@@ -84,7 +89,14 @@
  * @property {number} gpus_waiting
  */
 
-/** @typedef {{jobs: Job[], users: UserTotals[], notices: string[]}} Jobs */
+/**
+ * @typedef {object} Jobs
+ * @property {Job[]} jobs
+ * @property {boolean[]} matches For each job, whether the filter matches it.
+ * @property {string | null} filter_error
+ * @property {UserTotals[]} users The totals of the matching jobs.
+ * @property {string[]} notices
+ */
 
 /**
  * The fields of `peermon query --json` that the host page uses.
@@ -133,6 +145,7 @@
 /** @typedef {{step_seconds: number, ended_seconds: number, figures: Series[]}} Span */
 /** @typedef {{ago_seconds: number, name: string, what: string, reason: string}} HostEvent */
 /** @typedef {{since_seconds: number, hosts: {recent: Span, day: Span}[], events: HostEvent[]}} History */
+/** @typedef {{since_seconds: number, events: HostEvent[], total: number, filter_error: string | null}} EventLog */
 /**
  * @typedef {object} Details
  * @property {Fields | null} fields

@@ -3,7 +3,6 @@
 import { h } from "./dom.js";
 import { clock, date, dateTime, duration, plural } from "./format.js";
 import { rangeCovering } from "./ranges.js";
-import { route } from "./route.js";
 import { table } from "./table.js";
 import { badge, hostLink } from "./widgets.js";
 
@@ -42,32 +41,10 @@ export function gapNotice(gaps, fetched) {
 }
 
 /**
- * The event of a host that went down may carry its seat label in place of a reason.
- * @param {HostEvent} event
- */
-function reason(event) {
-  if (event.reason && !event.reason.startsWith("seat=")) return event.reason;
-  if (event.what === "left") return "Shut down";
-  return ["suspected", "dead"].includes(event.what) ? "Stopped responding" : event.reason;
-}
-
-/**
  * Omits the year, which a phone has no room for.
  * @param {number} time
  */
 const dayAndClock = (time) => `${date(time)}, ${clock(time)}`;
-
-/**
- * The events that match the filter: the start of a kind, part of a reason, or their host.
- * @param {HostEvent[]} events
- * @param {(name: string) => boolean} matchesHost
- */
-export function matchingEvents(events, matchesHost) {
-  const text = route.q.trim().toLowerCase();
-  return events.filter(
-    (event) => event.what.startsWith(text) || reason(event).toLowerCase().includes(text) || matchesHost(event.name),
-  );
-}
 
 /**
  * @param {HostEvent[]} events Oldest first.
@@ -90,7 +67,7 @@ export function eventTable(events, fetched) {
       cell: (event) => hostLink(event.name, rangeCovering(event.ago_seconds)),
     },
     { id: "event", title: "Event", value: (event) => event.what, cell: (event) => badge(event.what) },
-    { id: "note", title: "Reason", cell: reason },
+    { id: "note", title: "Reason", cell: (event) => event.reason },
   ];
   return table(
     "Events",

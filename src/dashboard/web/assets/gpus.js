@@ -126,7 +126,7 @@ export function isListed(gpu) {
 
 /** @param {Host[]} hosts */
 export function gpuTable(hosts) {
-  if (!hosts.some((host) => host.gpus.length)) return placeholder("No host reports a GPU.");
+  if (!hosts.some((host) => host.gpus.length)) return placeholder("No live host reports a GPU.");
   const groups = labelGroups(hosts.filter((host) => host.gpus.some(isListed))).map(({ name, rows }) => {
     const gpus = rows.flatMap((host) => host.gpus).filter(isListed);
     return { name, summary: `${freeGpus(gpus) ?? UNKNOWN} free`, rows: gpus };

@@ -118,7 +118,7 @@ function charts(range, { details, fetched, error }) {
 }
 
 /**
- * A host that has been down for more than a day has only its history.
+ * A host that has been down for more than four days has only its history.
  * @param {Reply} reply
  */
 function unlistedHostPage(reply) {
@@ -130,7 +130,7 @@ function unlistedHostPage(reply) {
   const events = details.history?.events ?? [];
   return [
     title,
-    h("p", { class: "notice neutral" }, "This host has not been seen in the last 24 hours."),
+    h("p", { class: "notice neutral" }, "This host is no longer listed. Only its history is known."),
     rangeButtons(range, DAY),
     charts(range, reply),
     events.length > 0 && eventTable(events, fetched),

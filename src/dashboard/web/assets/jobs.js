@@ -2,7 +2,6 @@
 
 import { h } from "./dom.js";
 import { UNKNOWN, bytes, count, duration, plural } from "./format.js";
-import { route } from "./route.js";
 import { table } from "./table.js";
 import { badge, card, hostLink, placeholder } from "./widgets.js";
 
@@ -98,20 +97,6 @@ const TOTALS_COLUMNS = [
   totalsColumn("waiting", "Waiting"),
   totalsColumn("gpus_waiting", "GPUs requested"),
 ];
-
-/**
- * The jobs that match the filter: a state, part of an id, name or user, or one of their hosts.
- * @param {Job[]} jobs
- * @param {(name: string) => boolean} matchesHost
- */
-export function matchingJobs(jobs, matchesHost) {
-  const text = route.q.trim().toLowerCase();
-  /** @param {string | null} name */
-  const matches = (name) => name?.toLowerCase().includes(text);
-  return jobs.filter(
-    (job) => job.state === text || [job.id, job.name, job.user].some(matches) || job.hosts.some(matchesHost),
-  );
-}
 
 /** @param {Jobs} data */
 export function jobCards({ users }) {

@@ -3,19 +3,19 @@
 import { Resource } from "./api.js";
 import { GPU_FIGURES, chart, clearCursor, loadFigure } from "./chart.js";
 import { h, patch } from "./dom.js";
-import { eventTable, gapNotice, matchingEvents } from "./events.js";
+import { eventTable, gapNotice } from "./events.js";
 import { count, dateTime, duration, naturalOrder, plural, preciseClock } from "./format.js";
 import { gpuCards, gpuTable, isListed, selectedGpuState } from "./gpus.js";
 import { hostPage } from "./host.js";
 import { hostTable } from "./hosts.js";
-import { jobCards, jobTable, matchingJobs, userTotals } from "./jobs.js";
+import { jobCards, jobTable, userTotals } from "./jobs.js";
 import { grid, hasRooms, roomMap } from "./map.js";
 import { DAY, hostRange, rangeButtons, requestedSeconds, selectedRange } from "./ranges.js";
 import { link, reloadRoute, route, setOptions } from "./route.js";
 import { matchingGpus, selectedSubset, summaryCards } from "./summary.js";
 import { placeholder, select } from "./widgets.js";
 
-/** @import { Details, History, Host, HostEvent, Jobs, Overview, Trends, Usage } from "./api.js" */
+/** @import { Details, EventLog, Host, Jobs, Overview, Trends, Usage } from "./api.js" */
 /** @import { Child } from "./dom.js" */
 
 /**
@@ -55,7 +55,7 @@ const overview = new Resource("overview", 0, overviewChanged);
 const details = new Resource("host", 0, detailsChanged);
 /** @type {Resource<Trends | null>} */
 const trends = new Resource("trends", 15_000, draw);
-/** @type {Resource<History | null>} */
+/** @type {Resource<EventLog | null>} */
 const events = new Resource("events", 3000, draw);
 /** @type {Resource<Usage>} */
 const usage = new Resource("usage", 60_000, draw);
@@ -82,18 +82,23 @@ function detailsQuery() {
 }
 
 function filterQuery() {
-  return String(new URLSearchParams({ q: route.q }));
+  return route.q.trim() && String(new URLSearchParams({ q: route.q }));
 }
 
 function periodQuery() {
   return `seconds=${requestedSeconds(selectedRange())}`;
 }
 
+function eventsQuery() {
+  return `${periodQuery()}&${filterQuery()}`;
+}
+
 async function refresh() {
   await overview.refresh(filterQuery());
   if (route.view === "hosts") await trends.refresh();
-  else if (route.view === "jobs" || (route.view === "gpus" && overview.value?.lists_jobs)) await jobs.refresh();
-  else if (route.view === "events") await Promise.all([events.refresh(periodQuery()), usage.refresh(periodQuery())]);
+  else if (route.view === "jobs") await jobs.refresh(filterQuery());
+  else if (route.view === "gpus" && overview.value?.lists_jobs) await jobs.refresh();
+  else if (route.view === "events") await Promise.all([events.refresh(eventsQuery()), usage.refresh(periodQuery())]);
   else if (route.view === "usage") await usage.refresh(periodQuery());
   else if (route.view === "host") await details.refresh(detailsQuery());
   if (route.view === "host" && details.value?.lists_jobs) await jobs.refresh();
@@ -126,11 +131,20 @@ function problem() {
   return value.isolated ? "This server's daemon has lost contact with all peers. Host states may be wrong." : "";
 }
 
+/**
+ * A filter follows into the events only if it names hosts. One about the present would hide what happened to the others.
+ * @param {string} view
+ */
+function tabLink(view) {
+  const namesHosts = overview.query === filterQuery() && overview.value?.hosts.some((host) => host.is_named);
+  return view === "events" && route.view !== view && !namesHosts ? link(view, { q: "" }) : link(view);
+}
+
 function navigation() {
   const tabs = [...VIEWS]
     .filter(([view]) => view !== "rooms" || (overview.value && hasRooms(overview.value)))
     .map(([view, title]) =>
-      h("a", { key: view, href: link(view), "aria-current": view === route.view && "page" }, title),
+      h("a", { key: view, href: tabLink(view), "aria-current": view === route.view && "page" }, title),
     );
   const [tone, freshness] = problem() ? ["bad", "Stale"] : ["good", `Live ${preciseClock(overview.time)}`];
   return [
@@ -194,9 +208,11 @@ function groupingSelect({ hosts }) {
   return labels.size > 0 && select("Grouping", route.group, groupings, (group) => setOptions({ group }));
 }
 
-/** Whether the data belongs to an earlier filter, because the server has not answered for this one. */
-function hasFilterFailed() {
-  return Boolean(overview.error) && overview.query !== filterQuery();
+/** Why the data belongs to an earlier filter, or an empty string. */
+function filterFailure() {
+  if (overview.error && overview.query !== filterQuery()) return overview.error;
+  if (route.view === "jobs" && jobs.query !== filterQuery()) return jobs.error;
+  return route.view === "events" && route.q && events.query !== eventsQuery() ? events.error : "";
 }
 
 /**
@@ -206,7 +222,7 @@ function hasFilterFailed() {
  */
 function filtered(data, { noun, hint, matching, total, error, rows }) {
   const subset = selectedSubset()?.text ?? selectedGpuState();
-  const isCounted = Boolean(route.q || subset) && !hasFilterFailed();
+  const isCounted = Boolean(filterQuery() || subset) && !filterFailure();
   const result = error ? `Filter not applied: ${error}` : isCounted && `${count(matching)} of ${plural(total, noun)}`;
   const toolbar = h(
     "div",
@@ -216,37 +232,24 @@ function filtered(data, { noun, hint, matching, total, error, rows }) {
     ["hosts", "grid", "gpus"].includes(route.view) && groupingSelect(data),
     h("p", { id: "filter-result", role: "status" }, result),
   );
-  return [toolbar, ...(hasFilterFailed() ? [placeholder(`Cannot apply the filter: ${overview.error}.`)] : rows)];
-}
-
-/**
- * Tests whether the filter selects the jobs and events of a host.
- * @param {Overview} data
- */
-function hostNameMatcher({ named_hosts }) {
-  const text = route.q.trim().toLowerCase();
-  const names = new Set(named_hosts);
-  return (/** @type {string} */ host) => {
-    const name = host.toLowerCase();
-    return name.includes(text) || names.has(name) || names.has(name.split(".")[0]);
-  };
+  return [toolbar, ...(filterFailure() ? [placeholder(`Cannot apply the filter: ${filterFailure()}.`)] : rows)];
 }
 
 /** @param {Overview} data */
 function jobsPage(data) {
   const { value, error, time } = jobs;
   if (!value) return [placeholder(error ? `Cannot list jobs: ${error}.` : "Loading…")];
-  const shown = matchingJobs(value.jobs, hostNameMatcher(data));
+  const shown = value.jobs.filter((_, index) => value.matches[index]);
   return [
     error && h("p", { class: "notice warn" }, `Showing the jobs of ${dateTime(time)}: ${error}.`),
     jobCards(value),
-    ...userTotals(value),
     ...filtered(data, {
       noun: "job",
       hint: "Id, name, user, state or hosts",
       matching: shown.length,
       total: value.jobs.length,
-      rows: [jobTable(value.jobs, shown)],
+      error: value.filter_error,
+      rows: [...userTotals(value), jobTable(value.jobs, shown)],
     }),
   ];
 }
@@ -264,42 +267,43 @@ function unobserved(data) {
   if (!usage.value || usage.query !== periodQuery()) {
     return usage.error ? h("p", { class: "notice" }, `The history may have gaps: ${usage.error}`) : null;
   }
-  // A filter that names no host with a gap may be a kind or a reason, which any gap could hide.
-  const gaps = usage.value.unobserved ?? [];
-  const matchesHost = hostNameMatcher(data);
-  const namesHosts = [...data.hosts, ...gaps].some(({ name }) => matchesHost(name));
-  return gapNotice(namesHosts ? gaps.filter(({ name }) => matchesHost(name)) : gaps, usage.time);
+  // Unless the filter names hosts, any gap could hide a matching event.
+  const namesHosts = data.hosts.some((host) => host.is_named);
+  const others = new Set(data.hosts.filter((host) => namesHosts && !host.is_named).map((host) => host.name));
+  const gaps = (usage.value.unobserved ?? []).filter(({ name }) => !others.has(name));
+  return gapNotice(gaps, usage.time);
+}
+
+/** The events of the selected period. They stay on screen until the server has applied a new filter. */
+function currentEvents() {
+  return events.query.startsWith(`${periodQuery()}&`) ? events.value : undefined;
 }
 
 function historyStartNotice() {
-  if (!events.value || events.query !== periodQuery()) return null;
-  const covered = events.value.since_seconds;
+  const covered = currentEvents()?.since_seconds;
   // The oldest sample can be a few seconds younger than the range.
-  if (covered + 10 >= selectedRange().seconds) return null;
+  if (covered === undefined || covered + 10 >= selectedRange().seconds) return null;
   return h("p", { class: "notice neutral" }, `History covers only the last ${duration(covered)}.`);
 }
 
-/** @param {HostEvent[]} shown */
-function eventLog(shown) {
-  if (events.value === undefined || events.query !== periodQuery()) return placeholder(events.error || "Loading…");
-  if (events.value === null) return placeholder("The daemon provides no history for this range.");
-  if (shown.length) return eventTable(shown, events.time);
-  const seconds = Math.min(events.value.since_seconds, selectedRange().seconds);
-  return placeholder(`No ${route.q ? "matching " : ""}events in the last ${duration(seconds)}.`);
+function eventLog() {
+  const log = currentEvents();
+  if (log === undefined) return placeholder(events.error || "Loading…");
+  if (log === null) return placeholder("The daemon provides no history for this range.");
+  if (log.events.length) return eventTable(log.events, events.time);
+  const seconds = Math.min(log.since_seconds, selectedRange().seconds);
+  return placeholder(`No ${filterQuery() ? "matching " : ""}events in the last ${duration(seconds)}.`);
 }
 
 /** @param {Overview} data */
 function eventsPage(data) {
-  const all = events.value?.events ?? [];
-  const shown = matchingEvents(all, hostNameMatcher(data));
   return filtered(data, {
     noun: "event",
     hint: "Host, kind or reason, such as oom",
-    matching: shown.length,
-    total: all.length,
-    // Part of a reason can look like an invalid expression.
-    error: shown.length ? null : data.filter_error,
-    rows: [rangeButtons(selectedRange(), DAY), historyStartNotice(), unobserved(data), eventLog(shown)],
+    matching: events.value?.events.length ?? 0,
+    total: events.value?.total ?? 0,
+    error: events.value?.filter_error,
+    rows: [rangeButtons(selectedRange(), DAY), historyStartNotice(), unobserved(data), eventLog()],
   });
 }
 
@@ -307,13 +311,14 @@ function eventsPage(data) {
 function gpusPage(data) {
   const gpus = data.hosts.flatMap((host) => host.gpus);
   return [
-    !hasFilterFailed() && gpuCards(matchingGpus(data.hosts), jobs),
+    !filterFailure() && gpuCards(matchingGpus(data.hosts), jobs),
+    data.gpu_notice && h("p", { class: "notice neutral" }, `Note: ${data.gpu_notice}.`),
     ...filtered(data, {
       noun: "GPU",
       hint: "Host, model, user or state",
       matching: gpus.filter(isListed).length,
       total: gpus.length,
-      error: data.filter_error,
+      error: data.gpu_filter_error,
       rows: [gpuTable(data.hosts)],
     }),
   ];
@@ -325,7 +330,7 @@ function gpusPage(data) {
  */
 function hostRows(data, hosts) {
   if (hosts.length === 0) return [placeholder("No host matches the filter.")];
-  if (route.view === "grid") return grid(hosts);
+  if (route.view === "grid") return grid(data, hosts);
   return route.view === "rooms" ? roomMap(data) : [hostTable(hosts, trends.value ?? {})];
 }
 
@@ -334,26 +339,19 @@ function hostsPage(data) {
   const hosts = data.hosts.filter((host) => host.matches);
   const subset = selectedSubset();
   const listed = subset ? hosts.filter(subset.has) : hosts;
+  // Among GPUs, a user or a state selects other rows than it does here.
+  const selectsSameGpus = data.hosts.every((host) => host.gpus.every((gpu) => gpu.matches === host.matches));
   return [
-    !hasFilterFailed() && summaryCards(hosts, matchingGpus(data.hosts), route.q),
+    !filterFailure() && summaryCards(hosts, route.q, selectsSameGpus ? route.q : data.gpu_hosts),
     ...filtered(data, {
       noun: "host",
-      hint: "Name, user or gpus_free > 0",
+      hint: "Name, state, user or gpus_free > 0",
       matching: listed.length,
       total: data.hosts.length,
       error: data.filter_error,
       rows: hostRows(data, listed),
     }),
   ];
-}
-
-/**
- * The totals of the whole lab, for views that have no filter of hosts.
- * @param {Overview} data
- */
-function labCards({ hosts }) {
-  const gpus = hosts.flatMap((host) => host.gpus);
-  return summaryCards(hosts, gpus, "");
 }
 
 /** @param {string} title */
@@ -375,9 +373,9 @@ function content(title) {
     case "jobs":
       return [heading, ...jobsPage(data)];
     case "usage":
-      return [heading, labCards(data), rangeButtons(selectedRange(), DAY), labChart()];
+      return [heading, summaryCards(data.hosts, "", ""), rangeButtons(selectedRange(), DAY), labChart()];
     case "events":
-      return [heading, labCards(data), ...eventsPage(data)];
+      return [heading, summaryCards(data.hosts, "", ""), ...eventsPage(data)];
     default:
       return [heading, placeholder("This view does not exist.")];
   }

@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { UNKNOWN, bytes, naturalOrder, percent, plural } from "./format.js";
-import { loadShare, note, stateLabel } from "./hosts.js";
+import { loadShare, note } from "./hosts.js";
 import { link } from "./route.js";
 import { freeGpus, groupBy, labelGroups, workingGpus } from "./summary.js";
 import { bar, hostLink, panel, placeholder, usageTone } from "./widgets.js";
@@ -16,9 +16,10 @@ const LARGE_TILES_MAX = 48;
 const UNSEATED_NAMES_MAX = 10;
 
 const LEGEND = {
-  good: "load below 50%",
-  info: "50–90%",
-  warn: "90% or more",
+  good: "free: load below 50%",
+  quiet: "low load: below 50%",
+  info: "busy: 50–90%",
+  warn: "busy: 90% or more",
   taken: "console in use",
   drained: "drained",
   attention: "needs attention",
@@ -30,23 +31,25 @@ const LEGEND = {
 const shortName = (host) => host.name.split(".")[0];
 
 /** @param {Host} host */
-function availability(host) {
-  if (host.status !== "up") return stateLabel(host);
-  if (host.console) return "in use";
-  if (host.severity) return host.severity;
-  if (!host.rank) return "unavailable";
-  return usageTone(loadShare(host)) === "good" ? "free" : "busy";
-}
-
-/** @param {Host} host */
 function details(host) {
   const share = loadShare(host);
   return [
-    share === null ? availability(host) : `${availability(host)} · load ${percent(share * 100)}`,
+    share === null ? host.availability : `${host.availability} · load ${percent(share * 100)}`,
     host.memory_free === null ? "" : `${bytes(host.memory_free)} free`,
     host.gpus.length ? `${freeGpus(host.gpus) ?? UNKNOWN} of ${workingGpus(host.gpus).length} GPUs free` : "",
     note(host),
   ].filter(Boolean);
+}
+
+/**
+ * Only a host that is free is green.
+ * @param {Host} host
+ */
+function tileTone(host) {
+  if (!host.rank) return host.status;
+  const tone = usageTone(loadShare(host));
+  if (tone !== "good" || host.availability === "free") return tone;
+  return host.availability === "low load" ? "quiet" : "neutral";
 }
 
 /**
@@ -55,9 +58,8 @@ function details(host) {
  * @param {string[]} lines
  */
 function tile(host, text, lines) {
-  const tone = host.rank ? usageTone(loadShare(host)) : host.status;
   const marks = [host.console && "taken", host.needs_attention && "attention", !host.matches && "excluded"];
-  const classes = ["tile", tone, ...marks].filter(Boolean).join(" ");
+  const classes = ["tile", tileTone(host), ...marks].filter(Boolean).join(" ");
   const href = link("host", { host: host.name });
   return h(
     "a",
@@ -68,13 +70,20 @@ function tile(host, text, lines) {
   );
 }
 
-function legend() {
-  const samples = Object.entries(LEGEND).map(([tone, text]) => h("span", { class: `tile ${tone}` }, h("b", {}, text)));
+/** @param {Overview} overview */
+function legend({ hosts, shows_users }) {
+  const unused = shows_users ? [] : ["good", "taken"];
+  if (shows_users && !hosts.some((host) => host.availability === "low load")) unused.push("quiet");
+  const entries = Object.entries(LEGEND).filter(([tone]) => !unused.includes(tone));
+  const samples = entries.map(([tone, text]) => h("span", { class: `tile ${tone}` }, h("b", {}, text)));
   return h("p", { class: "legend" }, samples, h("small", {}, "Bars show the load per core."));
 }
 
-/** @param {Host[]} hosts */
-export function grid(hosts) {
+/**
+ * @param {Overview} overview
+ * @param {Host[]} hosts Those that match the filter.
+ */
+export function grid(overview, hosts) {
   const isLarge = hosts.length <= LARGE_TILES_MAX;
   const style = `--letters: ${Math.max(...hosts.map((host) => shortName(host).length))}`;
   const groups = labelGroups(hosts).map(({ name, summary, rows }) => {
@@ -86,7 +95,7 @@ export function grid(hosts) {
       h("div", { class: "tiles" }, tiles),
     );
   });
-  return [h("div", { class: `panel grid ${isLarge ? "large" : "compact"}`, style }, groups), legend()];
+  return [h("div", { class: `panel grid ${isLarge ? "large" : "compact"}`, style }, groups), legend(overview)];
 }
 
 /** @param {Overview} overview */
@@ -100,7 +109,7 @@ function plannedRooms({ rooms, hosts }) {
     if (!name) return h("span");
     const host = named.get(name.toLowerCase());
     return host
-      ? tile(host, name, [availability(host)])
+      ? tile(host, name, [host.availability])
       : h("span", { class: "tile excluded" }, h("b", {}, name), h("span", {}, "unknown"));
   };
   return rooms.map(({ name, rows }) => {
@@ -118,7 +127,7 @@ function labelledRooms(hosts) {
   const seated = hosts.filter((host) => host.labels.seat).sort((a, b) => naturalOrder(a.labels.seat, b.labels.seat));
   const rooms = groupBy(seated, (host) => host.labels.seat.replace(/[-_.]?\d+$/, "")).map(([name, members]) => {
     const seats = members.map((host) =>
-      tile(host, /\d+$/.exec(host.labels.seat)?.[0] ?? host.name, [availability(host)]),
+      tile(host, /\d+$/.exec(host.labels.seat)?.[0] ?? host.name, [host.availability]),
     );
     return panel(name || "Seats", h("div", { class: "tiles" }, seats));
   });
@@ -160,6 +169,6 @@ export function roomMap(overview) {
   return [
     h("div", { class: "rooms" }, overview.rooms.length ? plannedRooms(overview) : labelledRooms(overview.hosts)),
     unseatedNotice(overview),
-    legend(),
+    legend(overview),
   ];
 }

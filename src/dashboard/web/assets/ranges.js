@@ -28,7 +28,7 @@ export function selectedRange(fallback = "24h") {
  */
 export function hostRange(host) {
   if (!host) return selectedRange("30d");
-  return selectedRange(host.status === "down" ? "24h" : "10m");
+  return selectedRange(host.status === "down" ? rangeCovering(Math.max(host.age_seconds, DAY / 2)) : "10m");
 }
 
 /**

@@ -93,10 +93,14 @@ function hostsCard(hosts, filter) {
   return card("Hosts up", count(sum(hosts, isUp)), `of ${count(hosts.length)}`, h("p", { class: "badges" }, tallies));
 }
 
-/** @param {Host[]} hosts */
-function bestCard(hosts) {
+/**
+ * @param {Host[]} hosts
+ * @param {string} filter
+ */
+function bestCard(hosts, filter) {
   const [best] = hosts.filter((host) => host.rank).sort((a, b) => Number(a.rank) - Number(b.rank));
-  if (!best) return panel("Best host", h("p", {}, "No host is available."));
+  if (!best)
+    return panel("Best host", h("p", {}, filter ? "None of these hosts is available." : "No host is available."));
   const free = `${plural(freeCores([best]), "core")} and ${bytes(best.memory_unclaimed)} free`;
   return panel("Best host", sshCommand(best.name), h("small", {}, free));
 }
@@ -104,10 +108,11 @@ function bestCard(hosts) {
 /**
  * Only eligible hosts count as free capacity.
  * @param {Host[]} hosts
- * @param {Gpu[]} gpus
- * @param {string} filter The filter that selected these hosts and GPUs.
+ * @param {string} filter The filter that selected these hosts.
+ * @param {string} gpuFilter A filter that selects their GPUs.
  */
-export function summaryCards(hosts, gpus, filter) {
+export function summaryCards(hosts, filter, gpuFilter) {
+  const gpus = hosts.flatMap((host) => host.gpus);
   const workers = hosts.filter((host) => host.status === "up" || host.status === "drained");
   const cores = sum(workers, (host) => host.cores);
   const memory = sum(workers, (host) => host.memory_total);
@@ -118,8 +123,8 @@ export function summaryCards(hosts, gpus, filter) {
     hostsCard(hosts, filter),
     capacityCard("Cores free", freeCores(workers), cores),
     capacityCard("Memory free", freeMemory, memory, bytes),
-    gpus.length > 0 && freeGpuCard(gpus, filter),
-    bestCard(hosts),
+    gpus.length > 0 && freeGpuCard(gpus, gpuFilter),
+    bestCard(hosts, filter),
   );
 }
 
