@@ -347,6 +347,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l version -d 'Prin
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l log -d 'Write a detached job\'s output to FILE; %j is its id and %x its name [default: peermon-%j.out]' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l retries -d 'Run a detached job again, up to N times, if it fails or is lost [default: 0]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l max-running -d 'Start a detached job only while fewer than N with its --name are running' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s L -d 'Forward a local port to the job\'s host, as ssh -L does; may be repeated' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s n -l num -d 'Start one copy on each of N hosts, all or none, with the variables that torchrun needs' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l time -d 'End the job after it has run for TIME, such as 30m, 8h or 8:00:00 [default: the host\'s limit]' -r -f
@@ -383,6 +384,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand run" -l socket -d 'Conne
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s t -l terminal -d 'Allocate a terminal; without COMMAND, run your shell'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l detach -d 'Print the job\'s id and return; the job survives logout'
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l mpi -d 'Start COMMAND only on the first host, and give its mpirun one slot for each reserved GPU or CPU of every host'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l no-wait -d 'Fail if no host is available now'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s v -l verbose -d 'Show the candidate hosts and the one chosen'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l gpu-uuid -d 'Identify NVIDIA GPUs by UUID instead of index'
@@ -436,6 +438,8 @@ complete -c peermon -n "__fish_peermon_using_subcommand wait" -l failed -d 'Sele
 complete -c peermon -n "__fish_peermon_using_subcommand wait" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand wait" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l state -d 'Select only jobs in these states, such as waiting,running' -r -f -a "(__peermon_list printf '%s\\n' running waiting stalled failed timeout lost cancelled done)"
+complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l script -d 'Choose the version of a shell script that has changed since the submission' -r -f -a "saved\t''
+current\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l time -d 'Replace the time limit, such as 12h' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l memory -d 'Replace the reserved memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l gpu -d 'Replace the reserved GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
@@ -521,6 +525,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_s
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l seed -d 'Seed the random tie-breaking to make the order reproducible' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l no-sticky -d 'Choose a host for each connection, as with ranking or filter options'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l sticky -d 'Keep one host while any connection is open, and for 8 hours afterwards'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l no-probe -d 'Skip the check that the host\'s sshd answers'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l no-pending -d 'Do not count this login as pending load'
@@ -714,7 +719,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l ttl -d 'S
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l server -d 'Send the update to this primary server [default: 127.0.0.1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l key-file -d 'Sign the update with the TSIG key in FILE' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l local-key -d 'Sign with BIND\'s session key, for `update-policy local` [default file: /run/named/session.key]' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l family -d 'Publish only this address family [default: both if most hosts have IPv6, otherwise 4]' -r -f -a "4\t''
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l family -d 'Publish only this address family [default: 4 if hosts have fewer IPv6 than IPv4 addresses, otherwise both]' -r -f -a "4\t''
 6\t''
 both\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l only-network -d 'Publish only addresses in these comma-separated networks, such as 130.58.68 or 10.0.0.0/8 [default: valid_ips, this host\'s networks and, with a cluster key, advertised addresses]' -r -f
@@ -739,6 +744,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l seed -d '
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l dry-run -d 'Query the server and print the update as an nsupdate script; without a server, print the records'
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l cron -d 'Log to syslog, and print only a new failure, or a lasting one once a day'
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s m -l mem -d 'Rank by available memory'
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s r -l random -d 'Rank in random order'
