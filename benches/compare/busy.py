@@ -5,6 +5,7 @@ over the real files. The rest of /proc is real, so a search for the heaviest pro
 """
 
 import os
+import signal
 import subprocess
 import threading
 import time
@@ -70,6 +71,10 @@ class Workload:
         host.wrapper = ["unshare", "--mount", "sh", "-c", script, "sh"]
 
     def update(self) -> None:
+        # Wake the program briefly, because a daemon does not read the counters of a process that has not run.
+        self.program.send_signal(signal.SIGSTOP)
+        self.program.send_signal(signal.SIGCONT)
+
         for host, head_start in self.head_starts.items():
             elapsed = time.monotonic() - self.started + head_start
             used = int(used_seconds(elapsed) * TICKS_PER_SECOND)

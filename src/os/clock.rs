@@ -1,8 +1,9 @@
-//! The process's boot clock, and the wall clock as a hint.
+//! The process's boot clock, the wall clock as a hint, and the CPU clocks of processes.
 
 use std::time::Duration;
 
-use nix::time::{ClockId, clock_gettime};
+use nix::time::{ClockId, clock_getcpuclockid, clock_gettime};
+use nix::unistd::Pid;
 
 use crate::model::Timestamp;
 
@@ -36,6 +37,12 @@ pub fn unix_micros() -> u64 {
 /// The wall clock, which the kernel uses for receive timestamps.
 pub(super) fn wall_clock_micros() -> i64 {
     read_clock_micros(ClockId::CLOCK_REALTIME)
+}
+
+/// The CPU time of any user's process. Returns `None` if it has ended.
+pub(crate) fn cpu_time_of(pid: u32) -> Option<Duration> {
+    let clock = clock_getcpuclockid(Pid::from_raw(pid.try_into().ok()?)).ok()?;
+    clock_gettime(clock).ok().map(Duration::from)
 }
 
 /// Detects jumps of the wall clock relative to the boot clock.

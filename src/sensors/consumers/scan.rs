@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::time::Duration;
 
 use crate::model::Timestamp;
 use crate::os::clock;
@@ -15,6 +16,9 @@ use crate::sensors::procfs::{CpuTicks, MemoryUse, named_number};
 
 /// The fields that are needed come within this many bytes of `stat` and `statm`.
 const LINE_BYTES_MAX: usize = 640;
+
+/// A larger process is read even if it has not run, because the kernel may have swapped its pages out.
+const REUSED_RESIDENT_BYTES_MAX: u64 = 16 << 20;
 
 pub(super) const INIT_PID: u32 = 1;
 
@@ -34,6 +38,8 @@ pub(super) struct Process {
     /// Distinguishes processes that had the same id.
     pub start_ticks: u64,
     pub own_ticks: u64,
+    /// Its exact CPU time just before the other fields were read, if that is known.
+    pub cpu_time: Option<Duration>,
     /// The CPU time of the descendants that have ended and been waited for.
     pub child_ticks: u64,
     pub resident_pages: u64,
@@ -42,6 +48,15 @@ pub(super) struct Process {
     pub is_fork: bool,
     pub is_kernel_thread: bool,
     pub memory: ResidentMemory,
+}
+
+impl Process {
+    /// Whether this record still holds: the process has not run, is small, and its parent is among `survivors`.
+    pub fn is_unchanged(&self, cpu_time: Option<Duration>, survivors: &BTreeMap<u32, Self>) -> bool {
+        let has_slept = cpu_time.is_some() && cpu_time == self.cpu_time;
+        let is_small = self.resident_pages <= REUSED_RESIDENT_BYTES_MAX / sysconf::page_bytes();
+        has_slept && is_small && survivors.contains_key(&self.parent)
+    }
 }
 
 /// The pages that a process has mapped, whether or not others share them.
@@ -86,9 +101,17 @@ impl Scan {
         for entry in fs::read_dir(&machine.proc)? {
             let entry = entry?;
             let Ok(pid) = entry.file_name().to_string_lossy().parse() else { continue };
+
+            // Most processes sleep, and a CPU clock costs a fifth of reading a file in `/proc`.
+            let cpu_time = if machine.uses_real_proc { clock::cpu_time_of(pid) } else { None };
+            let process = match previous.and_then(|scan| scan.processes.get(&pid)) {
+                Some(known) if known.is_unchanged(cpu_time, &processes) => Some(known.clone()),
+                Some(_) | None => read_process(machine, &entry.path(), pid, previous),
+            };
+
             // A process may end at any time.
-            if let Some(process) = read_process(machine, &entry.path(), pid, previous) {
-                processes.insert(pid, process);
+            if let Some(process) = process {
+                processes.insert(pid, Process { cpu_time, ..process });
             }
         }
 

@@ -76,6 +76,19 @@ fn doubtful_memory_is_not_attributed() {
 }
 
 #[test]
+fn only_a_small_sleeping_process_keeps_its_record() {
+    let cpu_time = Some(Duration::from_secs(1));
+    let known = Process { cpu_time, ..process("bash", 2, 100, 0) };
+    let survivors = [(2, process("sshd", 1, 0, 0))].into();
+    assert!(known.is_unchanged(cpu_time, &survivors));
+
+    assert!(!known.is_unchanged(Some(Duration::new(1, 1)), &survivors), "it has run");
+    assert!(!Process { cpu_time: None, ..known.clone() }.is_unchanged(None, &survivors), "its time is unknown");
+    assert!(!Process { parent: 3, ..known.clone() }.is_unchanged(cpu_time, &survivors), "it has been adopted");
+    assert!(!Process { resident_pages: 1 << 20, ..known }.is_unchanged(cpu_time, &survivors), "it is large");
+}
+
+#[test]
 fn name_cannot_forge_counters() {
     let process = parse_stat("7 (a) R 9\n(b) S 3 0 0 0 -1 0 0 0 0 0 10 20 30 40 20 0 1 0 555 0 66 0").unwrap();
     assert_eq!((process.name.as_str(), process.parent), ("a) R 9\n(b", 3));
