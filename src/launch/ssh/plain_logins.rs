@@ -57,21 +57,8 @@ impl<'a> PlainLogins<'a> {
         hosts.sort_by_key(|host| &host.name);
         let Some(first) = hosts.first().copied() else { return hosts };
 
-        // Asking ssh about a host may take a process, so first look for its key where the first host's belongs. If that
-        // is `[node1.example.edu]:2222`, look for node2's under `[node2.example.edu]:2222`.
-        let config = &self.configs.config_for(first.name.as_str()).effective;
-        let model = known_hosts::lookup_names(config.hostname.as_deref().unwrap_or_default(), config).remove(0);
-        let first_name = first.name.as_str().to_ascii_lowercase();
-        let first_address = first.address.to_string();
-        hosts.retain(|host| {
-            let guess = if model.contains(&first_address) {
-                model.replacen(&first_address, &host.address.to_string(), 1)
-            } else {
-                model.replacen(&first_name, host.name.as_str(), 1)
-            };
-            guess == model || !self.known_hosts.has_key(&guess, config)
-        });
-
+        let config = self.configs.config_for(first.name.as_str());
+        remove_hosts_recorded_like(first, &config.effective, &mut self.known_hosts, &mut hosts);
         hosts.retain(|host| self.lacks_key(host.name.as_str()));
         hosts
     }
@@ -197,6 +184,28 @@ impl<'a> PlainLogins<'a> {
     }
 }
 
+/// Removes the hosts whose key is recorded in the same form as that of `first`, which has the settings `config`. If that
+/// is `[node1.example.edu]:2222`, node2's is sought under `[node2.example.edu]:2222`. Asking ssh may take a process per host.
+fn remove_hosts_recorded_like(
+    first: &HostView,
+    config: &EffectiveConfig,
+    keys: &mut KnownHosts,
+    hosts: &mut Vec<&HostView>,
+) {
+    let model = known_hosts::lookup_names(config.hostname.as_deref().unwrap_or_default(), config).remove(0);
+    let first_name = first.name.as_str().to_ascii_lowercase();
+    let first_address = first.address.to_string();
+
+    hosts.retain(|host| {
+        let guess = if model.contains(&first_address) {
+            model.replacen(&first_address, &host.address.to_string(), 1)
+        } else {
+            model.replacen(&first_name, host.name.as_str(), 1)
+        };
+        guess == model || !keys.has_key(&guess, config)
+    });
+}
+
 fn accepts_unknown_keys(config: &EffectiveConfig) -> bool {
     config.values(KEY_CHECK_KEYWORD).any(|value| matches!(value, "false" | "no" | "accept-new"))
 }
@@ -218,4 +227,26 @@ fn loses_settings(by_name: &EffectiveConfig, by_destination: &EffectiveConfig) -
         let kept: Vec<&str> = by_destination.values(keyword).collect();
         by_name.values(keyword).any(|value| value != "no" && !kept.contains(&value))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn hosts_with_keys_under_a_domain_need_no_process() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("known_hosts");
+        let lines = [1, 2, 3].map(|number| format!("[node{number}.lab.test]:2222 ssh-ed25519 AAAA\n"));
+        fs::write(&file, lines.concat()).unwrap();
+        let settings = format!("hostname node1.lab.test\nport 2222\nuserknownhostsfile {}\n", file.display());
+
+        let host = |name: &str| HostView::without_metrics(name.parse().unwrap(), [192, 0, 2, 1].into(), 1);
+        let lab = ["node1", "node2", "node3", "node4"].map(host);
+        let mut hosts = lab.iter().collect();
+        remove_hosts_recorded_like(&lab[0], &EffectiveConfig::parse(&settings), &mut KnownHosts::default(), &mut hosts);
+        assert_eq!(hosts.iter().map(|host| host.name.as_str()).collect::<Vec<_>>(), ["node1", "node4"]);
+    }
 }

@@ -25,16 +25,29 @@ impl User {
         if skip::unless_installed(&["/usr/bin/ssh", "/usr/bin/ssh-keygen"]) {
             return None;
         }
-        let sandbox = Sandbox::new();
         let files = r#"-o "UserKnownHostsFile=$HOME/known_hosts" -o "GlobalKnownHostsFile=$HOME/global""#;
-        let script = format!(r#"echo "$*" >>"$HOME/ssh.log"; exec /usr/bin/ssh -F "$HOME/config" {files} "$@""#);
-        sandbox.write_script("ssh", &script);
+        let user = Self::with_ssh(known_names, &format!(r#"exec /usr/bin/ssh -F "$HOME/config" {files} "$@""#));
+        user.write("config", ssh_config);
+        Some(user)
+    }
+
+    /// For tests that do not depend on ssh's configuration. A stub reports its defaults.
+    fn with_ssh_stub(known_names: &[&str]) -> Self {
+        let settings = r"hostname %s\nport 22\nstricthostkeychecking ask\nuserknownhostsfile %s\n";
+        Self::with_ssh(
+            known_names,
+            &format!(r#"for name; do :; done; printf '{settings}' "$name" "$HOME/known_hosts""#),
+        )
+    }
+
+    fn with_ssh(known_names: &[&str], script: &str) -> Self {
+        let sandbox = Sandbox::new();
+        sandbox.write_script("ssh", script);
 
         let hosts: Vec<HostView> = ["desk"].into_iter().chain(REMOTE_NAMES).map(host).collect();
         let user = Self { sandbox, daemon: FakeDaemon::with_hosts(hosts) };
-        user.write("config", ssh_config);
         user.write_keys("known_hosts", known_names);
-        Some(user)
+        user
     }
 
     fn write(&self, file: &str, text: &str) {
@@ -75,7 +88,7 @@ impl User {
 
 #[test]
 fn up_to_half_may_refuse() {
-    let Some(user) = User::new(&REMOTE_NAMES, "") else { return };
+    let user = User::with_ssh_stub(&REMOTE_NAMES);
     user.record_refusal("desk");
     user.record_refusal("elsewhere");
     user.check(&[], None);
@@ -103,7 +116,7 @@ fn up_to_half_may_have_unknown_keys() {
 
 #[test]
 fn every_run_names_omitted_hosts() {
-    let Some(user) = User::new(&["node1", "node2", "node3"], "") else { return };
+    let user = User::with_ssh_stub(&["node1", "node2", "node3"]);
     for (options, code) in [("-n 1", 0), ("-n 1", 0), ("-n 5 --strict", 5), ("-n 5 --wait=2", 4)] {
         let outcome = user.mpigen(options);
         assert_eq!((outcome.code, outcome.stderr.matches("omitted node4").count()), (Some(code), 1), "{outcome:?}");
@@ -112,7 +125,7 @@ fn every_run_names_omitted_hosts() {
 
 #[test]
 fn slurm_needs_no_keys() {
-    let Some(user) = User::new(&["node1", "node2", "node3"], "") else { return };
+    let user = User::with_ssh_stub(&["node1", "node2", "node3"]);
     let outcome = user.mpigen("-n 5 --strict --format slurm").expect_success();
     assert!(!outcome.stderr.contains("prepare"), "{outcome:?}");
 }
@@ -150,11 +163,8 @@ fn hashed_and_global_keys_count() {
 }
 
 #[test]
-fn keys_under_a_domain_need_few_processes() {
+fn keys_under_a_domain_count() {
     let names = ["node1.lab.test", "node2.lab.test", "node3.lab.test"];
     let Some(user) = User::new(&names, "Host node*\nHostName %h.lab.test") else { return };
     user.check(&["node4"], Some("omitted node4"));
-
-    let log = fs::read_to_string(user.sandbox.home.path().join("ssh.log")).unwrap();
-    assert!(!log.contains("node2") && !log.contains("node3"), "{log}");
 }
