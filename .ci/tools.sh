@@ -12,7 +12,7 @@ readonly GATE_TOOLS="ip:iproute2 nft:nftables unshare:util-linux nsenter:util-li
     mpirun:openmpi-bin mpiexec.hydra:mpich parallel:parallel tcsh:tcsh fish:fish zsh:zsh tmux:tmux
     named:bind9 rndc:bind9 tsig-keygen:bind9 knotd:knot pdns_server:pdns-backend-sqlite3 dig:bind9-dnsutils nsupdate:bind9-dnsutils
     cc:gcc python3:python3 systemd-analyze:systemd systemd-nspawn:systemd-container dbus-daemon:dbus openssl:openssl sudo:sudo
-    git:git curl:curl pgrep:procps node:nodejs npm:npm update-rc.d:init-system-helpers adduser:adduser"
+    git:git curl:curl pgrep:procps update-rc.d:init-system-helpers adduser:adduser"
 
 # The further programs of tests/run and .ci/release.
 readonly OTHER_TOOLS="nodeset:clustershell scontrol:slurm-client lintian:lintian rpmbuild:rpm jq:jq

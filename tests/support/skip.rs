@@ -47,11 +47,11 @@ pub fn unless_installed(programs: &[&str]) -> bool {
     missing.is_some()
 }
 
-/// Skips the calling test and returns true unless `script`, which runs a command on a terminal, is in the PATH.
-pub fn unless_script_installed() -> bool {
-    let is_installed = Command::new("script").arg("--version").output().is_ok();
+/// Skips the calling test and returns true unless `program` is in the PATH.
+pub fn unless_in_path(program: &str) -> bool {
+    let is_installed = Command::new(program).arg("--version").output().is_ok();
     if !is_installed {
-        because("script (util-linux) is not installed");
+        because(&format!("{program} is not installed"));
     }
     !is_installed
 }

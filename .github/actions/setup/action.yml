@@ -1,5 +1,5 @@
 name: setup
-description: Install Rust and micromamba in a Debian container
+description: Install Rust, Node.js and micromamba in a Debian container
 runs:
   using: composite
   steps:
@@ -9,6 +9,9 @@ runs:
         apt-get install -y --no-install-recommends build-essential bzip2 curl python3-pip python3-venv
         curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh -s -- -y --default-toolchain "$(cat .github/rust-version)"
         echo "$HOME/.cargo/bin" >>"$GITHUB_PATH"
+    - uses: actions/setup-node@v4
+      with:
+        node-version: 26
     # Open MPI 5 and PyTorch come from conda-forge.
     - uses: mamba-org/setup-micromamba@v2
       with:

@@ -403,7 +403,7 @@ fn host_file_can_be_written_to_inherited_descriptor() {
         ("script -qec 'MPIGEN /dev/stdout' /dev/null </dev/null | tr -d '\\r'", line.clone()),
         ("script -qec 'MPIGEN /dev/tty' /dev/null </dev/null | tr -d '\\r'", line.clone()),
     ] {
-        if script.starts_with("script ") && skip::unless_script_installed() {
+        if script.starts_with("script ") && skip::unless_in_path("script") {
             continue;
         }
         if script.contains("/dev/tty") && kernel::skip_without(Feature::ControllingTerminal) {

@@ -230,7 +230,7 @@ fn without_terminal_only_shells_name_their_host() {
 
 #[test]
 fn terminal_shows_one_connecting_line() {
-    if skip::unless_script_installed() {
+    if skip::unless_in_path("script") {
         return;
     }
     let sandbox = Sandbox::new();

@@ -14,7 +14,7 @@ use crate::support::wait::{ensure, eventually};
 /// Runs a shell command on a 10-line terminal and returns its output, or `None` if `script` is missing.
 /// The file `screen` has the output so far.
 fn run_on_terminal(sandbox: &Sandbox, command: &str) -> Option<String> {
-    if skip::unless_script_installed() {
+    if skip::unless_in_path("script") {
         return None;
     }
     let mut script = sandbox.program("script", "--quiet --flush --return --command");

@@ -18,7 +18,7 @@ fn run_on_terminal(sandbox: &Sandbox, daemon: &FakeDaemon, arguments: &str) -> S
 
 #[test]
 fn first_host_file_mentions_logins() {
-    if skip::unless_script_installed() {
+    if skip::unless_in_path("script") {
         return;
     }
     let sandbox = Sandbox::new();

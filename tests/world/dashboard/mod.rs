@@ -275,7 +275,7 @@ fn jobs_view_shows_totals_and_escapes_html_in_names() {
 
 #[test]
 fn dashboard_views_pass_accessibility_checks() {
-    if is_browser_missing() || skip::unless_installed(&["/usr/bin/npm"]) {
+    if is_browser_missing() || skip::unless_in_path("npm") {
         return;
     }
     let tools = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/web");
