@@ -5,7 +5,7 @@
 set -eu
 
 # shellcheck disable=SC2034 # packaging/install/build.sh asks for it.
-OLDEST_RUST=1.88
+OLDEST_RUST=1.100
 
 usage() {
     cat <<'END'

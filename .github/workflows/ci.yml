@@ -85,7 +85,6 @@ jobs:
           path: |
             ~/.cargo/registry
             target/debug
-            target/oldest-rust
             target/**/dist
           key: release-builds-${{ steps.compiler.outputs.version }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
       - run: .ci/release

@@ -1,18 +1,18 @@
 //! Reads and prints times in the local time zone.
 
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 
 use super::exit::{Exit, Failure};
 use crate::model::HistoryPeriod;
 use crate::model::parse::{self, ValueError};
 use crate::os::clock;
 
-fn to_local_time(unix_seconds: u64) -> Option<Zoned> {
-    Some(Timestamp::from_second(unix_seconds.try_into().ok()?).ok()?.to_zoned(TimeZone::system()))
+fn to_local_time(unix_seconds: u64) -> Option<ZonedDateTime> {
+    Some(Timestamp::from_second(unix_seconds.try_into().ok()?).ok()?.to_zoned_datetime(TimeZone::system()))
 }
 
-fn now() -> Zoned {
+fn now() -> ZonedDateTime {
     to_local_time(clock::wall_seconds()).unwrap_or_default()
 }
 

@@ -75,7 +75,7 @@ fn usage_failure(error: &Error, command: &Command, path: &str) -> Failure {
         _ => {
             let error_text = error.to_string();
             let first_line = error_text.lines().next().unwrap_or("invalid usage");
-            first_line.strip_prefix("error: ").unwrap_or(first_line).to_owned()
+            first_line.trim_prefix("error: ").to_owned()
         }
     };
 

@@ -63,7 +63,6 @@ use hold::args::HoldStep;
 use query::monitoring;
 
 /// The program's entry point.
-#[must_use]
 pub fn main() -> ExitCode {
     install_panic_hook();
     if let Some(exit) = demo::run_if_helper() {
@@ -183,7 +182,7 @@ fn has_nagios_output(args: &[OsString], error: &clap::Error) -> bool {
     let is_rejected = |arg: &OsString| rejected.as_ref().is_some_and(|start| arg.to_string_lossy().starts_with(start));
     let is_output_option = |arg: &OsString| arg == "--output" || is_rejected(arg);
     args.iter().any(|arg| arg.eq_ignore_ascii_case("--output=nagios"))
-        || args.windows(2).any(|pair| is_output_option(&pair[0]) && pair[1].eq_ignore_ascii_case("nagios"))
+        || args.array_windows().any(|[option, value]| is_output_option(option) && value.eq_ignore_ascii_case("nagios"))
 }
 
 /// Prints help or the version, or returns the usage error.

@@ -35,7 +35,7 @@ impl SettingName {
     /// Parses `sense.paths.NAME` or `pool.NAME.where`. The name is validated with the file.
     fn parse_user_defined(input: &str) -> Option<Self> {
         let path = input.strip_prefix("sense.paths.").map(|name| Self::new(&["sense", "paths"], name));
-        let pool = input.strip_prefix("pool.").and_then(|rest| rest.strip_suffix(".where"));
+        let pool = input.strip_circumfix("pool.", ".where");
         path.or(pool.filter(|name| !name.is_empty()).map(|name| Self::new(&["pool", name], "where")))
     }
 }

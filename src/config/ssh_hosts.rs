@@ -107,7 +107,7 @@ impl FromStr for SshHost {
             None => (None, text),
         };
 
-        let host = host.strip_suffix('.').unwrap_or(host);
+        let host = host.trim_suffix('.');
         if let Ok(address) = host.parse() {
             return Ok(Self { user, host: HostNameOrAddress::Address(address) });
         }

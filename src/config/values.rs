@@ -344,7 +344,7 @@ impl FromStr for Percent {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        match text.strip_suffix('%').unwrap_or(text).trim_end().parse::<f64>() {
+        match text.trim_suffix('%').trim_end().parse::<f64>() {
             Ok(number) if (0.0..=1000.0).contains(&number) => Ok(Self(number)),
             Ok(_) | Err(_) => invalid_value(text, "a percentage"),
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::model::{NodeId, Row, Timestamp};
 
 /// A little longer than the day for which clients show a down host's last readings.
-const RETENTION: Duration = Duration::from_secs(25 * 3_600);
+const RETENTION: Duration = Duration::from_hours(25);
 
 /// Bounds the memory that short-lived or forged hosts can take to a few megabytes.
 const ROWS_MAX: usize = 4_096;

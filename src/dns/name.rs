@@ -129,7 +129,7 @@ impl fmt::Display for OwnerName {
 
 /// Validates a name, converts it to lower case and removes the trailing dot.
 fn parse(text: &str) -> Result<String, NameError> {
-    let name = text.strip_suffix('.').unwrap_or(text);
+    let name = text.trim_suffix('.');
     for label in name.split('.') {
         if label.is_empty() {
             return Err(NameError::Empty(excerpt(text)));

@@ -136,7 +136,7 @@ impl FromStr for CustomFact {
         }
 
         // Quotes mark a value as text even if it looks like a number.
-        let unquoted = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
+        let unquoted = ['"', '\''].into_iter().find_map(|quote| value.strip_circumfix(quote, quote));
         let original_text = unquoted.unwrap_or(value).to_owned();
         if !is_valid_text(&original_text) {
             return Err(CustomFactError::Value);

@@ -22,7 +22,7 @@ pub(super) fn append(path: &Path, lines: &str, bytes_max: u64) -> io::Result<()>
 /// The lines that are left, oldest first. A file that cannot be read counts as empty.
 pub(super) fn read(path: &Path) -> String {
     let bytes = [fs::read(predecessor(path)), fs::read(path)].map(Result::unwrap_or_default).concat();
-    String::from_utf8_lossy(&bytes).into_owned()
+    String::from_utf8_lossy_owned(bytes)
 }
 
 fn predecessor(path: &Path) -> impl AsRef<Path> {

@@ -74,7 +74,7 @@ impl NetworkList {
         }
 
         // A prefix of whole octets: `130.58`, `130.58.` and `130.58.*.*` all mean `130.58.0.0/16`.
-        let mut parts: Vec<&str> = text.strip_suffix('.').unwrap_or(text).split('.').collect();
+        let mut parts: Vec<&str> = text.trim_suffix('.').split('.').collect();
         if parts.len() > 4 {
             return Err(error());
         }

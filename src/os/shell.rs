@@ -48,7 +48,7 @@ pub fn same_user_prefix() -> &'static str {
 /// A `mkdir` prefix for a command, if the file's directory is missing.
 #[must_use]
 pub fn mkdir_command_prefix(file: &Path, sudo: &str) -> String {
-    let missing_dir = file.parent().filter(|dir| !dir.as_os_str().is_empty() && !dir.exists());
+    let missing_dir = file.parent().filter(|dir| !dir.is_empty() && !dir.exists());
     missing_dir.map_or_else(String::new, |dir| format!("{sudo}mkdir -p {} && ", quote_path(dir)))
 }
 

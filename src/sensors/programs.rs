@@ -161,7 +161,7 @@ impl FactProgram {
 
     /// Runs the program and returns its exit status and output.
     pub fn run_without_parsing(&self) -> Result<(ExitStatus, String), ProgramError> {
-        self.execute().map(|(status, bytes)| (status, String::from_utf8_lossy(&bytes).into_owned()))
+        self.execute().map(|(status, bytes)| (status, String::from_utf8_lossy_owned(bytes)))
     }
 
     /// Reads one byte more than the limit, so that the caller can tell if the output is incomplete.
@@ -225,7 +225,7 @@ fn read_run_interval(file: &File) -> Option<Duration> {
         io::Seek::rewind(&mut file)
     });
 
-    let file_header = String::from_utf8_lossy(&file_header).into_owned();
+    let file_header = String::from_utf8_lossy_owned(file_header);
     let mut comments = file_header.lines().filter_map(|line| line.strip_prefix('#')?.split_once(':'));
     let Some((_, text)) = comments.find(|(key, _)| key.trim().eq_ignore_ascii_case("every")) else {
         return Some(DEFAULT_INTERVAL);

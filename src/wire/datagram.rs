@@ -333,7 +333,7 @@ fn read_range_request(reader: &mut Reader<'_>) -> Result<Message, CborError> {
     let to = reader.id()?;
     let known = reader.bounded_list(PLAINTEXT_LEN_MAX, read_known_version)?;
 
-    let is_ascending = known.windows(2).all(|pair| pair[0].id < pair[1].id);
+    let is_ascending = known.array_windows().all(|[entry, next]| entry.id < next.id);
     let are_ids_in_range = known.iter().all(|known| (from..=to).contains(&known.id));
     if from <= to && is_ascending && are_ids_in_range {
         Ok(Message::AskCards { from, to, known })

@@ -32,7 +32,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<HostTable, CborError> {
     let up_seconds = reader.uint()?;
     let hosts = reader.bounded_list(HOSTS_MAX, |reader| reader.read_extensible_array(ROW_FIELD_COUNT, read_row))?;
 
-    if hosts.windows(2).any(|pair| pair[0].id >= pair[1].id) {
+    if hosts.array_windows().any(|[host, next]| host.id >= next.id) {
         return Err(CborError::OutOfRange);
     }
 

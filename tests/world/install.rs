@@ -499,7 +499,7 @@ fn build_uses_lock_file_and_honours_cargo_variables() {
     let Some(machine) = Machine::new("ada") else { return };
     let cargo_home = machine.path("/mnt/my cargo/bin");
     fs::create_dir_all(&cargo_home).unwrap();
-    for (name, lines) in [("cargo", CARGO_STUB), ("rustc", "echo 'rustc 1.88.0 (0123456789 2025-01-01)'")] {
+    for (name, lines) in [("cargo", CARGO_STUB), ("rustc", "echo 'rustc 1.100.0 (0123456789 2025-01-01)'")] {
         machine.install_stub(name, lines);
         fs::rename(machine.path(STUBS_DIR).join(name), cargo_home.join(name)).unwrap();
     }

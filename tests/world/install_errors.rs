@@ -59,12 +59,12 @@ fn missing_rust_or_cc_gets_install_hint() {
         "",
         &line,
         1,
-        "Rust 1.88 or newer is needed to build (no cargo and rustc",
+        "Rust 1.100 or newer is needed to build (no cargo and rustc",
         "https://sh.rustup.rs | sh",
     );
     let line = install_command_with_stubs(
         &machine,
-        &[("cargo", "exit 1"), ("rustc", "echo 'rustc 1.88.0 (0123456789 2025-01-01)'")],
+        &[("cargo", "exit 1"), ("rustc", "echo 'rustc 1.100.0 (0123456789 2025-01-01)'")],
     );
     check_command_fails(
         &machine,
@@ -80,10 +80,10 @@ fn missing_rust_or_cc_gets_install_hint() {
 fn outdated_rust_is_reported_with_version() {
     let Some(machine) = Machine::new_for_admin("ada") else { return };
     // The release just before the minimum version is too old as well.
-    for version in ["1.63.0", "1.87.0"] {
+    for version in ["1.63.0", "1.99.0"] {
         let rustc = format!("echo 'rustc {version} (0123456789 2022-01-01)'");
         let line = install_command_with_stubs(&machine, &[("cargo", "exit 1"), ("rustc", &rustc), ("cc", "")]);
-        let message = format!("Rust 1.88 or newer is needed to build (found {version}, /mnt/bin/rustc)");
+        let message = format!("Rust 1.100 or newer is needed to build (found {version}, /mnt/bin/rustc)");
         check_command_fails(&machine, "", &line, 1, &message, "sh.rustup.rs | sh -s -- -y");
     }
 }
@@ -135,7 +135,7 @@ fn build_of_other_version_is_not_installed() {
 
     let outcome = machine.shell(&line);
     assert_eq!(outcome.code, Some(1), "{outcome:?}");
-    check_contains(&outcome.stderr, &["version is 2.4.0", "Rust 1.88 or newer is needed", "rustup"]);
+    check_contains(&outcome.stderr, &["version is 2.4.0", "Rust 1.100 or newer is needed", "rustup"]);
     assert_eq!(machine.snapshot(INSTALL_DIRS), snapshot_before);
 }
 

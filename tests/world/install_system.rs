@@ -776,7 +776,7 @@ fn add_user_with_rust(machine: &Machine, extra_tools: &[(&str, &str)]) {
         "useradd --create-home --home-dir /mnt/ben ben && mkdir -p /mnt/ben/.cargo/bin && mkdir -m 777 /mnt/built",
     );
     let rust_stubs = [
-        ("rustc", "echo 'rustc 1.88.0 (0123456789 2025-01-01)'"),
+        ("rustc", "echo 'rustc 1.100.0 (0123456789 2025-01-01)'"),
         (
             "cargo",
             "case $1 in build) id -un >/mnt/built/by && mkdir -p /mnt/built/release && cp /mnt/peermon /mnt/built/release/ ;;

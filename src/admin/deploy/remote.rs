@@ -228,7 +228,7 @@ impl SshTransport {
             _ if reply.has_keyword("cut") => HostError::Shell(String::new()),
             _ if reply.has_keyword("sh") => HostError::Shell(error_text),
             _ => HostError::from_unexpected_output(if error_text.trim().is_empty() {
-                String::from_utf8_lossy(&stdout).into_owned()
+                String::from_utf8_lossy_owned(stdout)
             } else {
                 error_text
             }),

@@ -146,7 +146,10 @@ fn iptables_blocks_input(rules: &str) -> bool {
             }
             ["-N", name] => chains.push(FirewallChain { name, ..FirewallChain::default() }),
             ["-A", name, ..] if !line.contains(" -p tcp ") => {
-                let jump_targets = tokens.windows(2).filter(|pair| matches!(pair[0], "-j" | "-g")).map(|pair| pair[1]);
+                let jump_targets = tokens
+                    .array_windows()
+                    .filter(|[option, _]| matches!(*option, "-j" | "-g"))
+                    .map(|[_, target]| *target);
                 let Some(chain) = chains.iter_mut().find(|chain| chain.name == name) else { continue };
                 chain.jump_targets.extend(jump_targets);
                 chain.drops_packets |= ["DROP", "REJECT"].iter().any(|target| chain.jump_targets.contains(target));

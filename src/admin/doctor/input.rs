@@ -114,7 +114,7 @@ impl RunningDaemon {
 
     /// Whether all known hosts have one address, as a collector and a worker on the same machine do.
     pub fn is_single_machine(&self) -> bool {
-        self.table.hosts.windows(2).all(|pair| pair[0].address == pair[1].address)
+        self.table.hosts.array_windows().all(|[host, next]| host.address == next.address)
     }
 
     /// Describes the daemon's blocked reads at or below `path`, if any.

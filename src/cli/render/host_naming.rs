@@ -99,7 +99,7 @@ fn short_name(name: &str) -> &str {
 
 fn name_without_trailing_dot(host: &HostView) -> &str {
     let name = host.name.as_str();
-    name.strip_suffix('.').unwrap_or(name)
+    name.trim_suffix('.')
 }
 
 /// The names that must resolve to their host for a launcher to find it.

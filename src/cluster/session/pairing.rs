@@ -225,7 +225,7 @@ mod tests {
     struct DeterministicRng(Pcg64);
 
     impl TryRng for DeterministicRng {
-        type Error = std::convert::Infallible;
+        type Error = !;
 
         fn try_next_u32(&mut self) -> Result<u32, Self::Error> {
             Ok(self.0.next_u32())

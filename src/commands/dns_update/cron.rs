@@ -16,7 +16,7 @@ use crate::os::fs::atomic_file;
 use crate::os::fs::runtime::{self, SocketSetupError};
 use crate::os::process::privileges;
 
-const REMINDER_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+const REMINDER_INTERVAL: Duration = Duration::from_hours(24);
 
 /// Returns a failure only if it should be printed, and otherwise its exit status.
 pub(super) fn run(args: &DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {

@@ -43,7 +43,7 @@ fn dispatch(args: &HoldArgs, console: &Console) -> Result<Exit, Box<dyn Error>> 
             let warn = |warning: &str| console.warn(warning);
             return Err(takeover::exec_shell(&serde_json::from_str(ticket)?, command, unheld, warn).into());
         }
-        HoldStep::Login { command } => match super::ssh::local::exec_shell(command)? {},
+        HoldStep::Login { command } => super::ssh::local::exec_shell(command)?,
         HoldStep::Supervise => supervisor::supervise()?,
         HoldStep::SuperviseDetached => detach::start_supervisor()?,
         HoldStep::Runner { store } => runner::run(JobStore::at(store.clone()))?,

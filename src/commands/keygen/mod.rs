@@ -102,7 +102,7 @@ pub(super) fn key_file_reader(path: &Path) -> Option<SecretReader> {
 fn is_system_key_path(path: &Path) -> bool {
     let environment = Environment::of_process();
     let config_dir = environment.system_config_folder();
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let parent = path.parent().filter(|parent| !parent.is_empty()).unwrap_or(Path::new("."));
     if parent == config_dir
         || fs::canonicalize(parent)
             .is_ok_and(|parent| fs::canonicalize(&config_dir).is_ok_and(|resolved| resolved == parent))

@@ -2,7 +2,6 @@
 //!
 //! `run` starts the internal command `peermon hold login`, which becomes the shell in `exec_shell`.
 
-use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -28,7 +27,7 @@ use crate::os::blocking::Blocking;
 const DISPLAY_VARS: [&str; 5] = ["TERM", "COLORTERM", "DISPLAY", "WAYLAND_DISPLAY", "XAUTHORITY"];
 
 /// Runs `command_line` as sshd would, or a login shell if it is empty, and exits as ssh would.
-pub(super) fn run(command_line: &OsStr, has_terminal: bool, daemon: &DaemonSelector) -> io::Result<Infallible> {
+pub(super) fn run(command_line: &OsStr, has_terminal: bool, daemon: &DaemonSelector) -> io::Result<!> {
     let mut command = login::hold_command(daemon);
     command.envs(DISPLAY_VARS.into_iter().filter_map(|name| Some((name, env::var_os(name)?))));
     command.envs(site_variables());
@@ -98,7 +97,7 @@ fn relay(mut source: impl io::Read, mut destination: impl Write) -> io::Result<(
 }
 
 /// `peermon hold login`: executes the user's shell in the home directory.
-pub(crate) fn exec_shell(command_line: &OsStr) -> io::Result<Infallible> {
+pub(crate) fn exec_shell(command_line: &OsStr) -> io::Result<!> {
     login::reset_inherited_state()?;
 
     let program = env::var_os("SHELL").filter(|shell| !shell.is_empty()).unwrap_or("/bin/sh".into());

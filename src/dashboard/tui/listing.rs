@@ -228,7 +228,7 @@ impl Listing {
 
     /// Groups by `label`. Fails if no host has it.
     pub fn group_by(&mut self, label: &str) -> Result<(), String> {
-        let label = label.strip_prefix("label.").unwrap_or(label);
+        let label = label.trim_prefix("label.");
         let known_labels = Vec::from_iter(self.labels());
         let Some(key) = known_labels.iter().find(|key| key.eq_ignore_ascii_case(label)) else {
             let known_labels = if known_labels.is_empty() { "none".to_owned() } else { known_labels.join(", ") };

@@ -34,7 +34,7 @@ impl ListenAddress {
 
 /// Parses `ADDRESS:PORT`. A port alone means the loopback address.
 pub(crate) fn parse_tcp_address(text: &str) -> Result<SocketAddr, &'static str> {
-    match text.strip_prefix("localhost:").unwrap_or(text).parse::<u16>() {
+    match text.trim_prefix("localhost:").parse::<u16>() {
         Ok(port) => Ok((Ipv4Addr::LOCALHOST, port).into()),
         Err(_) => text.parse().map_err(|_| "expected PORT or IP_ADDRESS:PORT"),
     }

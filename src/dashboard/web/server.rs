@@ -2,7 +2,6 @@
 //! the daemon. Each connection carries one request.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +45,7 @@ pub(crate) fn run(
     haproxy_agent_listener: Option<Listener>,
     access: AccessPolicy,
     web_app: WebApp,
-) -> io::Result<Infallible> {
+) -> io::Result<!> {
     let server = Arc::new(Server { access, web_app: Arc::new(Mutex::new(web_app)), connections: Mutex::default() });
     runtime::Builder::new_current_thread().enable_all().max_blocking_threads(1).build()?.block_on(async {
         if let Some(haproxy_agent_listener) = haproxy_agent_listener {
@@ -54,7 +53,7 @@ pub(crate) fn run(
                 Arc::clone(&server).listen(Acceptor::new(haproxy_agent_listener)?, Protocol::HaproxyAgentCheck),
             );
         }
-        Ok(server.listen(Acceptor::new(http)?, Protocol::Http).await)
+        server.listen(Acceptor::new(http)?, Protocol::Http).await
     })
 }
 
@@ -107,7 +106,7 @@ struct Server {
 }
 
 impl Server {
-    async fn listen(self: Arc<Self>, acceptor: Acceptor, protocol: Protocol) -> Infallible {
+    async fn listen(self: Arc<Self>, acceptor: Acceptor, protocol: Protocol) -> ! {
         loop {
             let accepted = acceptor.accept().await;
             let mut connections = self.connections.lock().await;

@@ -75,7 +75,7 @@ impl Model {
 
     /// Removes the last character that is not part of the MIG marker.
     fn drop_last_name_char(&mut self) {
-        let end = self.name.strip_suffix(MIG_MARKER).unwrap_or(&self.name).len();
+        let end = self.name.trim_suffix(MIG_MARKER).len();
         self.name.remove(end - 1);
     }
 

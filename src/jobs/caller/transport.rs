@@ -197,7 +197,8 @@ pub(crate) fn can_prompt_user() -> bool {
 
 /// Whether the user has asked for a port forwarding with `-o`.
 fn has_forward_option(ssh: &SshCommand) -> bool {
-    let mut options = ssh.args().windows(2).filter(|pair| pair[0] == "-o").map(|pair| pair[1].to_ascii_lowercase());
+    let mut options =
+        ssh.args().array_windows().filter(|[flag, _]| flag == "-o").map(|[_, option]| option.to_ascii_lowercase());
     options.any(|option| {
         let option = option.to_string_lossy();
         ["localforward", "remoteforward", "dynamicforward"]

@@ -70,7 +70,7 @@ fn is_resume_line(line: &str) -> bool {
 /// the shell would expand cannot be checked.
 fn missing_program(line: &str) -> Option<String> {
     let words = shlex::split(line)?;
-    let path = &words.windows(2).find(|pair| pair[0].ends_with("/peermon") && pair[1] == "jobs")?[0];
+    let [path, _] = words.array_windows().find(|[path, command]| path.ends_with("/peermon") && command == "jobs")?;
     if !path.starts_with('/') || path.contains(['$', '`', '*', '?', '[', ';']) || fs::exists(path).unwrap_or(true) {
         return None;
     }

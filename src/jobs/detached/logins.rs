@@ -39,7 +39,7 @@ use crate::os::kerberos::{CACHE_VAR, KerberosTicket};
 use crate::scheduler::dispatch::logins::LoginRetries;
 
 /// How long a check stays valid, and a refusal counts as recent.
-const LOGIN_RESULT_LIFETIME: Duration = Duration::from_secs(10 * 60);
+const LOGIN_RESULT_LIFETIME: Duration = Duration::from_mins(10);
 
 /// The longest wait for the result of another process's login. It is well within the lifetime of a grant.
 const LOGIN_LOCK_TIMEOUT: Duration = Duration::from_secs(5);

@@ -45,7 +45,7 @@ pub(super) const WAKE_SIGNAL: Signal = Signal::SIGUSR1;
 pub(super) const RELAUNCH_SIGNAL: Signal = Signal::SIGUSR2;
 
 /// After this long without a record, a saved job belongs to a submitter that was killed.
-const SUBMISSION_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+const SUBMISSION_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The most jobs that a user may queue on one host. The daemon allows more, which leaves room for foreground jobs.
 pub(super) const QUEUED_JOBS_MAX: usize = 10_000;

@@ -50,7 +50,7 @@ pub(super) const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 const CONFIG_VAR: &str = "PEERMON_HOLDER";
 
 /// The default of `[ssh] gpu_idle_timeout`.
-const DEFAULT_IDLE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+const DEFAULT_IDLE_TIMEOUT: Duration = Duration::from_mins(30);
 
 /// The GPUs of a login can lapse while its shell is open. Those of a command can lapse only after it has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

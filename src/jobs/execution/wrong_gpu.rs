@@ -168,7 +168,7 @@ fn check_member(member: &Stat, on_other_gpus: &[GpuProcess]) -> Option<String> {
 
 fn read_process_file(process: &Stat, name: &str) -> Option<String> {
     let bytes = fs::read(format!("/proc/{}/{name}", process.pid)).ok()?;
-    Some(String::from_utf8_lossy(&bytes).into_owned())
+    Some(String::from_utf8_lossy_owned(bytes))
 }
 
 fn variable<'a>(environment: &'a str, name: &str) -> Option<&'a str> {

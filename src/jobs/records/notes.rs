@@ -9,7 +9,7 @@ use crate::model::job::JobId;
 use crate::os::fs::{atomic_file, text_file};
 
 /// A supervisor keeps rewriting its note, so an older one was left by a supervisor that died.
-const NOTE_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
+const NOTE_AGE_MAX: Duration = Duration::from_hours(24);
 
 impl JobStore {
     /// Explains why a job is still running.

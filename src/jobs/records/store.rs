@@ -42,7 +42,7 @@ const PRUNE_INTERVAL: Duration = Duration::from_secs(3600);
 const TEMP_DIR_PREFIX: &str = ".scratch-";
 
 /// A scratch directory of this age was left by a process that died.
-const TEMP_DIR_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
+const TEMP_DIR_AGE_MAX: Duration = Duration::from_hours(24);
 
 /// On NFS every file costs a round trip, so several threads read the records.
 const READER_THREADS_MAX: usize = 8;

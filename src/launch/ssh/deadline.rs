@@ -38,7 +38,7 @@ impl SshMessages {
     pub fn read(self) -> String {
         let deadline = Instant::now() + STDERR_WAIT_AFTER_EXIT;
         let bytes: Vec<u8> = iter::from_fn(|| self.0.recv_deadline(deadline).ok()).flatten().collect();
-        String::from_utf8_lossy(&bytes).into_owned()
+        String::from_utf8_lossy_owned(bytes)
     }
 }
 

@@ -23,7 +23,7 @@ use crate::os::process::privileges;
 /// How long an answer is used. It outlasts a weekend.
 const ANSWER_LIFETIME: Duration = Duration::from_secs(3 * 24 * 3600);
 
-const REFRESH_INTERVAL: Duration = Duration::from_secs(10 * 60);
+const REFRESH_INTERVAL: Duration = Duration::from_mins(10);
 
 /// It covers two of glibc's retries, which come every 5 s.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(12);

@@ -136,7 +136,7 @@ impl Reader<'_> {
         read: impl FnMut(&mut Self) -> Result<T, CborError>,
     ) -> Result<Vec<T>, CborError> {
         let values = self.bounded_list(max, read)?;
-        if values.windows(2).all(|pair| pair[0] < pair[1]) { Ok(values) } else { Err(CborError::OutOfRange) }
+        if values.array_windows().all(|[value, next]| value < next) { Ok(values) } else { Err(CborError::OutOfRange) }
     }
 }
 

@@ -51,7 +51,7 @@ pub fn parse_slurm(text: &str) -> Option<Duration> {
 /// Adds up the parts in seconds. Each needs a unit, because `1h30` could mean 30 minutes or 30 seconds more than an hour.
 fn sum_parts_in_seconds(text: &str) -> Option<f64> {
     let lowercase_text = text.trim().to_ascii_lowercase();
-    let mut rest = lowercase_text.strip_prefix('+').unwrap_or(&lowercase_text);
+    let mut rest = lowercase_text.trim_prefix('+');
     let mut seconds = 0.0;
     loop {
         let (digits, remainder) = split_leading_chars(rest, |char| char.is_ascii_digit() || char == '.');

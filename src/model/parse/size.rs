@@ -21,10 +21,10 @@ pub fn bytes(text: &str) -> Result<u64, ValueError> {
     let digits = uppercase_text.trim_end_matches(|char: char| char.is_ascii_alphabetic());
     let unit = &uppercase_text[digits.len()..];
 
-    let power = match unit.strip_suffix('B').unwrap_or(unit) {
+    let power = match unit.trim_suffix('B') {
         "" => 0,
         unit => {
-            let prefix = unit.strip_suffix('I').unwrap_or(unit);
+            let prefix = unit.trim_suffix('I');
             1 + UNIT_PREFIXES.iter().position(|known| *known == prefix).ok_or_else(invalid_size_error)?
         }
     };

@@ -5,7 +5,7 @@
 
 use jiff::civil::{Date, Time};
 use jiff::tz::{AmbiguousOffset, TimeZone};
-use jiff::{Timestamp, ToSpan, Zoned};
+use jiff::{Timestamp, ToSpan, ZonedDateTime};
 
 use super::{ValueError, duration, excerpt, number};
 
@@ -18,7 +18,7 @@ enum TimeDirection {
 }
 
 /// Parses a time after `now`. A time of day or a weekday means its next occurrence.
-pub fn parse_future(text: &str, now: &Zoned) -> Result<Timestamp, ValueError> {
+pub fn parse_future(text: &str, now: &ZonedDateTime) -> Result<Timestamp, ValueError> {
     let times = candidate_times(text, now, TimeDirection::Future)
         .ok_or_else(|| invalid_time_error(text, "a time (such as 2h, 18:00, 'tomorrow 08:00' or YYYY-MM-DD)"))?;
     times
@@ -29,7 +29,7 @@ pub fn parse_future(text: &str, now: &Zoned) -> Result<Timestamp, ValueError> {
 }
 
 /// Parses a time no later than `now`. A time of day or a weekday means its latest occurrence.
-pub fn parse_past(text: &str, now: &Zoned) -> Result<Timestamp, ValueError> {
+pub fn parse_past(text: &str, now: &ZonedDateTime) -> Result<Timestamp, ValueError> {
     let span = text.trim().trim_start_matches('-').trim_end_matches("ago").trim_end();
     if span.strip_suffix('M').and_then(number).is_some() {
         return Err(ValueError::with_problem(
@@ -61,7 +61,7 @@ fn invalid_time_error(text: &str, expected: &str) -> ValueError {
 
 /// Every instant near `now` that `text` can mean. `18:00` gives one for each day within a week of today. Returns `None`
 /// if `text` is not a time.
-fn candidate_times(text: &str, now: &Zoned, direction: TimeDirection) -> Option<Vec<Timestamp>> {
+fn candidate_times(text: &str, now: &ZonedDateTime, direction: TimeDirection) -> Option<Vec<Timestamp>> {
     let text = text.trim().to_ascii_lowercase();
     if text == "now" {
         return Some(vec![now.timestamp()]);
@@ -80,7 +80,7 @@ fn candidate_times(text: &str, now: &Zoned, direction: TimeDirection) -> Option<
 
 /// `2h`, `in 2h`, `now+2h`, `2h ago`, `-2h`. A bare number could be seconds or an hour of the day, so it is rejected.
 fn parse_relative(text: &str, now: Timestamp, direction: TimeDirection) -> Option<Timestamp> {
-    let text = text.strip_prefix("now").unwrap_or(text).trim_start();
+    let text = text.trim_prefix("now").trim_start();
     let past_offset =
         text.strip_prefix('-').or_else(|| text.strip_suffix("ago")).map(|text| (text, TimeDirection::Past));
     let future_offset =
@@ -98,7 +98,7 @@ fn parse_relative(text: &str, now: Timestamp, direction: TimeDirection) -> Optio
 }
 
 /// A day, a time of day or both, in the time zone of `now`.
-fn parse_calendar_times(text: &str, now: &Zoned) -> Option<Vec<Timestamp>> {
+fn parse_calendar_times(text: &str, now: &ZonedDateTime) -> Option<Vec<Timestamp>> {
     let text = text.replace(" am", "am").replace(" pm", "pm");
     // A `t` after a digit separates date and time, as in `2027-01-15t08:00`. Any other belongs to a word such as
     // `today`.
@@ -179,8 +179,8 @@ mod tests {
         TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap()
     }
 
-    fn utc_to_berlin_time(utc: &str) -> Zoned {
-        format!("2027-{utc}Z").parse::<Timestamp>().unwrap().to_zoned(berlin_time_zone())
+    fn utc_to_berlin_time(utc: &str) -> ZonedDateTime {
+        format!("2027-{utc}Z").parse::<Timestamp>().unwrap().to_zoned_datetime(berlin_time_zone())
     }
 
     #[test]
@@ -237,7 +237,7 @@ mod tests {
 
         #[test]
         fn printed_times_round_trip(change in prop::sample::select(vec!["03-28T01:00", "10-31T01:00"]), minutes in -1500..1500_i32) {
-            let instant = (utc_to_berlin_time(change).timestamp() + minutes.minutes()).to_zoned(berlin_time_zone());
+            let instant = (utc_to_berlin_time(change).timestamp() + minutes.minutes()).to_zoned_datetime(berlin_time_zone());
             for format in ["%Y-%m-%dT%H:%M", "%H:%M:%S", "%Y-%m-%dT%H:%M:%S%:z", "@%s"] {
                 let text = instant.strftime(format).to_string();
                 prop_assert_eq!(parse_future(&text, &(&instant - 50.minutes())), Ok(instant.timestamp()), "{}", text);

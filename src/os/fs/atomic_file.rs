@@ -174,7 +174,7 @@ pub(crate) fn sync_parent_dir(path: &Path) {
 }
 
 fn parent_dir(path: &Path) -> &Path {
-    path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
+    path.parent().filter(|dir| !dir.is_empty()).unwrap_or(Path::new("."))
 }
 
 /// A temporary file that is removed on drop.

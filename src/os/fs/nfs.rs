@@ -60,6 +60,6 @@ pub fn metadata(path: &Path) -> io::Result<Metadata> {
 }
 
 fn open_directory(path: &Path) -> io::Result<File> {
-    let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
+    let path = if path.is_empty() { Path::new(".") } else { path };
     File::options().read(true).custom_flags(libc::O_DIRECTORY).open(path)
 }

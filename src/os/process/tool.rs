@@ -27,7 +27,7 @@ const KILL_TIMEOUT: Duration = Duration::from_millis(100);
 #[must_use]
 pub fn capture_output(program: &str, args: &[&str], timeout: Duration) -> Option<String> {
     let output = run_with_input(Command::new(program).args(args), Stdio::null(), timeout).ok()?;
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+    output.status.success().then(|| String::from_utf8_lossy_owned(output.stdout))
 }
 
 /// Like [`Command::output`], but kills the program after `timeout` and then fails with [`ErrorKind::TimedOut`].
@@ -43,7 +43,7 @@ pub fn run_with_input(command: &mut Command, input: Stdio, timeout: Duration) ->
 /// Returns stdout followed by stderr. Unlike [`run`], it works while another thread reaps all children.
 pub fn run_ignoring_status(command: &mut Command, timeout: Duration) -> io::Result<String> {
     let captured = capture(command.stdin(Stdio::null()).stderr(Stdio::piped()), timeout)?;
-    Ok(String::from_utf8_lossy(&captured.streams.concat()).into_owned())
+    Ok(String::from_utf8_lossy_owned(captured.streams.concat()))
 }
 
 /// A program that has ended.

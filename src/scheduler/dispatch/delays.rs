@@ -16,7 +16,7 @@ use crate::model::Timestamp;
 use crate::model::job::JobId;
 
 /// Jobs fail when every host has rejected them for this long. It outlasts a rebuild or a restart of a file server.
-const REJECTION_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+const REJECTION_TIMEOUT: Duration = Duration::from_mins(15);
 
 /// The least time between a check that has failed and that of another group.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(500);

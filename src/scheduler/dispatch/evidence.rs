@@ -13,7 +13,7 @@ use crate::model::{NodeId, Timestamp};
 
 /// A host counts as declining for this long after it has declined a job. While its streak lasts, it declines again
 /// within this time.
-pub const DECLINE_MEMORY: Duration = Duration::from_secs(30 * 60);
+pub const DECLINE_MEMORY: Duration = Duration::from_mins(30);
 
 /// A job that was sent to a host.
 #[derive(Clone, Copy, Debug)]

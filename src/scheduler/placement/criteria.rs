@@ -61,14 +61,14 @@ pub fn find_hosts_by_name<'a>(hosts: &'a [HostView], name: &str) -> Vec<&'a Host
 
 /// Either name may have a trailing dot.
 fn strip_trailing_dot(name: &str) -> &str {
-    name.strip_suffix('.').unwrap_or(name)
+    name.trim_suffix('.')
 }
 
 impl FromStr for HostPattern {
     type Err = HostNameError;
 
     fn from_str(text: &str) -> Result<Self, HostNameError> {
-        let text_without_brackets = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
+        let text_without_brackets = text.strip_circumfix('[', ']').unwrap_or(text);
         match text_without_brackets.parse::<IpAddr>() {
             Ok(address) => Ok(Self::Address(address.to_canonical())),
             Err(_) => strip_trailing_dot(text).parse().map(Self::Name),

@@ -95,9 +95,7 @@ fn uuids_with_remap_failure() -> Vec<String> {
 fn run_nvidia_smi(args: &[&str]) -> (Option<i32>, String) {
     let program = if Path::new(WSL_NVIDIA_SMI_PATH).exists() { WSL_NVIDIA_SMI_PATH } else { "nvidia-smi" };
     let output = Command::new(program).args(args).stdin(Stdio::null()).stderr(Stdio::null()).output();
-    output
-        .map(|output| (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned()))
-        .unwrap_or_default()
+    output.map(|output| (output.status.code(), String::from_utf8_lossy_owned(output.stdout))).unwrap_or_default()
 }
 
 /// The compute processes of all cards, as pairs of card UUID and process id.

@@ -174,7 +174,7 @@ fn hint_for_overnight_range_works() {
 fn printed_time_is_accepted() {
     let events = words("events node3 --since 30d");
     let printed = events.split(" node3").next().unwrap();
-    let now = jiff::Zoned::now();
+    let now = jiff::ZonedDateTime::now();
     let parsed = peermon::model::parse::time::parse_past(printed, &now).unwrap();
     assert_eq!(((now.timestamp().as_second() - parsed.as_second()) as f64 / DAY as f64).round(), 7.0);
 }

@@ -1,4 +1,4 @@
-//! The minimum Rust version is consistent everywhere. `.ci/release oldest-rust` compiles with it.
+//! The minimum Rust version is consistent everywhere.
 
 use std::fs;
 use std::path::Path;
@@ -29,4 +29,10 @@ fn readme_and_installer_mention_correct_msrv() {
     let combined_text = ["README.md", "install.sh", "packaging/install/build.sh"].map(read_project_file).concat();
     let versions = mentioned_versions(&combined_text);
     assert!(!versions.is_empty() && versions.iter().all(|version| *version == minimum_version()), "{versions:?}");
+}
+
+#[test]
+fn workflows_build_with_minimum_version() {
+    let version = read_project_file(".github/rust-version");
+    assert_eq!(version.rsplit_once('.').unwrap().0, minimum_version());
 }

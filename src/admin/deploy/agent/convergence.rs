@@ -38,7 +38,7 @@ pub(crate) fn wait_for_members(
     let mut query_command = host_dirs.command(host_dirs.data_dir.executable());
     query_command.args(["query", "--all", "--output", "table", "-p", &port.to_string()]);
     let table = query_command.output().map(|output| output.stdout).unwrap_or_default();
-    Ok(AgentReply::Met { missing, table: String::from_utf8_lossy(&table).into_owned() })
+    Ok(AgentReply::Met { missing, table: String::from_utf8_lossy_owned(table) })
 }
 
 /// Polls until no member is missing or the timeout expires, and returns those that are missing.

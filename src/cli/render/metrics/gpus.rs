@@ -71,7 +71,7 @@ pub(super) const METRICS: &[Metric] = &[
 /// Each vendor's indices start at 0, so a host with several vendors has its GPUs numbered consecutively instead.
 fn rows_with_unique_indices(host: &HostView) -> Vec<GpuRow> {
     let mut gpus = rows(host);
-    if gpus.windows(2).any(|pair| pair[0].vendor != pair[1].vendor) {
+    if gpus.array_windows().any(|[gpu, next]| gpu.vendor != next.vendor) {
         for (position, gpu) in gpus.iter_mut().enumerate() {
             gpu.index = position;
         }

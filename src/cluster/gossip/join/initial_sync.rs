@@ -211,10 +211,8 @@ impl InitialSync {
     }
 
     pub fn send_delayed_requests(&mut self, now: Timestamp, out: &mut Effects) {
-        while self.delayed_requests.front().is_some_and(|(deadline, ..)| *deadline <= now) {
-            out.extend(
-                self.delayed_requests.pop_front().map(|(_, destination, request)| Effect::Send(destination, request)),
-            );
+        while let Some((_, destination, request)) = self.delayed_requests.pop_front_if(|(due, ..)| *due <= now) {
+            out.push(Effect::Send(destination, request));
         }
     }
 

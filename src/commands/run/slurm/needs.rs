@@ -133,7 +133,7 @@ fn find_expanded_variables<'a>(code: &[&'a str]) -> BTreeSet<&'a str> {
         let is_arithmetic = line.contains("((");
         for (before, name, after) in batch_variables(line) {
             let is_braced = before.ends_with("${");
-            let operator = after.strip_prefix(':').unwrap_or(after);
+            let operator = after.trim_prefix(':');
             let has_default = is_braced && operator.starts_with(['-', '+', '?']);
             let starts_line = matches!(before, "" | "export ");
 

@@ -106,7 +106,7 @@ fn proportional_memory(stat: &Stat) -> Memory {
 
 /// Adds up the lines like `NAME 4 kB`, in bytes.
 fn sum_field(text: &[u8], name: &str) -> Option<u64> {
-    let parse_kib = |line: &str| line.strip_prefix(name)?.strip_suffix("kB")?.trim().parse::<u64>().ok();
+    let parse_kib = |line: &str| line.strip_circumfix(name, "kB")?.trim().parse::<u64>().ok();
     let kib = String::from_utf8_lossy(text).lines().filter_map(parse_kib).reduce(u64::saturating_add)?;
     Some(kib * 1024)
 }

@@ -33,7 +33,7 @@ impl FromStr for Gateway {
             Some((host, port)) if !host.contains(':') || host.ends_with(']') => (host, Some(port)),
             Some(_) | None => (rest, None),
         };
-        let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+        let host = host.strip_circumfix('[', ']').unwrap_or(host);
 
         let is_host = host.parse::<HostName>().is_ok() || host.parse::<Ipv6Addr>().is_ok();
         if !is_host || user.is_some_and(|user| user.is_empty() || user.starts_with('-') || user.contains([',', '/'])) {

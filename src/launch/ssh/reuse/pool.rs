@@ -22,7 +22,7 @@ use crate::os::process::privileges;
 const DIRECTORY_PREFIX: &str = "/tmp/peermon-ssh-";
 
 /// A connection takes no job after this long, so that a revoked key stops working.
-const CONNECTION_LIFETIME: Duration = Duration::from_secs(10 * 60);
+const CONNECTION_LIFETIME: Duration = Duration::from_mins(10);
 
 /// By default sshd starts to drop connections when ten have not logged in yet (`MaxStartups`).
 const LOGINS_IN_PROGRESS_MAX: usize = 8;

@@ -23,7 +23,7 @@ use lease::StickyHostLease;
 use store::{HostChoiceStore, SavedHostChoice};
 
 /// How long a host is kept after the last connection: a working day.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(8 * 3600);
+const IDLE_TIMEOUT: Duration = Duration::from_hours(8);
 
 /// A daemon younger than this may not have heard of every host yet.
 const GOSSIP_CONVERGENCE_SECONDS: u64 = 30;

@@ -45,7 +45,7 @@ fn queued_job_outlasts_a_day_of_any_fault() {
     use StartFailure::{HostFault, LoginHung, NoPeermon, NotHeld, Rejected};
     for failure in [LoginHung, NotHeld, NoPeermon, HostFault, Rejected] {
         let (mut policy, mut elapsed, mut logins) = (StartPolicy::new(StartMode::Queued), Duration::ZERO, 0);
-        while elapsed < Duration::from_secs(24 * 3600) {
+        while elapsed < Duration::from_hours(24) {
             logins += 1;
             match policy.next_step(HOST, failure, true) {
                 NextStep::Wait => {}

@@ -81,7 +81,7 @@ fn parse_operand(name: &Identifier, comparison: Comparison, text: &str) -> Resul
         Unit::NamedByteCounts if parse::number(text).is_none() => Err(ValueError::from_error(
             &"free counts the directories of sense.paths; the column FREE is the field mem, and a directory is free.NAME",
         )),
-        _ if field.name.ends_with("_percent") => number(parse::number(text.strip_suffix('%').unwrap_or(text))),
+        _ if field.name.ends_with("_percent") => number(parse::number(text.trim_suffix('%'))),
         unit if unit.is_number() && text.ends_with('%') => {
             Err(ValueError::from_error(&format_args!("{field} is not a percentage; use a plain number such as 0.5")))
         }

@@ -260,7 +260,7 @@ impl Expression {
     /// The expression without its outer parentheses.
     fn to_display_string(&self) -> String {
         let text = self.to_string();
-        text.strip_prefix('(').and_then(|text| text.strip_suffix(')')).unwrap_or(&text).to_owned()
+        text.strip_circumfix('(', ')').unwrap_or(&text).to_owned()
     }
 
     fn evaluate(&self, host: &HostView) -> Option<bool> {

@@ -21,7 +21,7 @@ impl FromStr for SortKey {
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
         let text = text.trim();
-        match super::parse::parse_name(text.strip_prefix(['-', '+']).unwrap_or(text), 0) {
+        match super::parse::parse_name(text.trim_prefix(['-', '+']), 0) {
             Identifier::BareWord(word, _) if word.eq_ignore_ascii_case("cpus") => {
                 Err(ValueError::with_problem(&word, "is not a field; did you mean 'cores'?"))
             }

@@ -205,7 +205,7 @@ pub(super) fn parse_number_with_any_unit(text: &str) -> Option<f64> {
 }
 
 fn parse_plain_number(text: &str) -> Option<f64> {
-    parse::number(text.strip_suffix('%').unwrap_or(text))
+    parse::number(text.trim_suffix('%'))
 }
 
 fn parse_bytes(text: &str) -> Option<f64> {

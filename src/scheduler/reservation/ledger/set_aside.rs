@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-pub(super) const INITIAL_SET_ASIDE_TIMEOUT: Duration = Duration::from_secs(12 * 3_600);
+pub(super) const INITIAL_SET_ASIDE_TIMEOUT: Duration = Duration::from_hours(12);
 
 /// Five doublings.
 const SET_ASIDE_TIMEOUT_MAX: Duration = Duration::from_secs(16 * 24 * 3_600);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::f64::consts::LN_2;
 use std::time::Duration;
 
-const USAGE_HALF_LIFE: Duration = Duration::from_secs(24 * 3_600);
+const USAGE_HALF_LIFE: Duration = Duration::from_hours(24);
 
 /// An account is dropped below this past share. One second of use stays above it for days.
 const PAST_SHARE_MIN: f64 = 1e-9;
