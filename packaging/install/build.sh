@@ -97,7 +97,7 @@ build() {
 }
 
 run_cargo() {
-    say "building peermon; the first build takes 5 to 10 minutes on two cores and needs 2.7 GiB of memory"
+    say "building peermon; the first build takes 5 to 10 minutes on two cores and needs 3 GiB of memory"
     as_builder cargo build --release --locked --bin peermon ||
         fail 1 "cargo build --release --locked failed (see above)" "to build offline, run cargo fetch --locked on a connected host and copy its CARGO_HOME"
     # Ask Cargo, because the environment or a configuration file can move the target directory.
