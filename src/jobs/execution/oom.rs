@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
+use nix::unistd::Pid;
 use procfs::process::{Process, Stat, StatFlags};
 
 use super::usage::UsageMonitor;
@@ -67,13 +68,20 @@ impl OomWatch {
         counts.flatten().sum()
     }
 
-    /// Reports a kill since the last poll that concerns the job.
-    pub fn poll_if_due(&mut self, usage: &UsageMonitor) -> Option<Intervention> {
+    /// Reports a kill since the last poll that concerns the job. `command` is `None` once its end has been explained.
+    pub fn poll_if_due(&mut self, usage: &UsageMonitor, command: Option<Pid>) -> Option<Intervention> {
         // Each event restarts the supervisor's wait of 500 ms. If an event after 490 ms could not poll, the next poll
         // would come only after 990 ms.
         if clock::now().since(self.polled_at) < POLL_INTERVAL / 2 {
             return None;
         }
+
+        // Keep a new kill for `explain_end` if the command has died. On a host that is short of memory, its status can
+        // arrive several polls later.
+        if self.has_just_risen && command.is_some_and(|pid| is_dead_or_dying(pid.as_raw())) {
+            return None;
+        }
+
         self.polled_at = clock::now();
         self.poll(usage)
     }

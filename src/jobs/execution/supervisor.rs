@@ -312,7 +312,7 @@ impl Supervisor {
             self.handle_next_event(timeout);
             self.advance_phase(clock::now());
             if self.phase == JobPhase::Running
-                && let Some(kill) = self.oom_watch.poll_if_due(&self.usage)
+                && let Some(kill) = self.oom_watch.poll_if_due(&self.usage, self.end.is_none().then_some(self.pid))
             {
                 self.note_intervention(kill);
             }

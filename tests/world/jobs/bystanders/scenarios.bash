@@ -95,6 +95,19 @@ os.system(sys.argv[1])
 time.sleep(5)
 sys.exit(137)' "$count"
 
+    # The command's status arrives late. Its child is allowed to trace it (PR_SET_PTRACER), and so holds the status back.
+    exits 137 'out of memory' ada 1 run -- /usr/bin/python3 -c 'import ctypes, os, sys, time
+libc, command = ctypes.CDLL(None), os.getpid()
+libc.prctl(0x59616D61, ctypes.c_ulong(command), 0, 0, 0)
+if os.fork() == 0:
+    assert libc.ptrace(0x4206, command, 0, 0) == 0
+    os.kill(command, 9)
+    os.waitid(os.P_PID, command, os.WEXITED | os.WNOWAIT)
+    os.system(sys.argv[1])
+    time.sleep(3)
+else:
+    os.wait()' "$count"
+
     # An earlier kill was another program's.
     id=$(ada 1 run --detach -- sh -c "$count; sleep 5; kill -9 \$\$")
     exits 137 '' ada 1 wait "$id"
