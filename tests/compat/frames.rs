@@ -34,7 +34,6 @@ const UNKNOWN_REQUEST: &[u8] = &[0, 0, 0, 4, 0x82, 1, 0x18, 255];
 const SUBMIT_FACTS: u64 = 4;
 const CLAIM: u64 = 7;
 const CLAIM_FOR_JOB: u64 = 27;
-const HOLD: u64 = 16;
 const HOLD_JOB: u64 = 28;
 const RELEASE: u64 = 17;
 const SUBSCRIBE_SAMPLE: u64 = 18;
@@ -78,7 +77,7 @@ fn frame_type(frame: &[u8]) -> u64 {
 }
 
 fn is_hold(request: &[u8]) -> bool {
-    matches!(frame_type(request), HOLD | HOLD_JOB)
+    frame_type(request) == HOLD_JOB
 }
 
 fn with_field(frame: &[u8], index: usize, value: Value) -> Vec<u8> {
@@ -90,7 +89,7 @@ fn with_field(frame: &[u8], index: usize, value: Value) -> Vec<u8> {
 /// Replaces the recorded host's id in the requests that contain one.
 fn addressed_to(host: &Host, request: &[u8]) -> Vec<u8> {
     match frame_type(request) {
-        CLAIM | CLAIM_FOR_JOB | HOLD | HOLD_JOB => with_field(request, 2, host.id().as_bytes()[..].into()),
+        CLAIM | CLAIM_FOR_JOB | HOLD_JOB => with_field(request, 2, host.id().as_bytes()[..].into()),
         _ => request.to_vec(),
     }
 }
@@ -230,7 +229,11 @@ pub fn record_job_list(directory: &Path) {
     });
     let traffic = proxy(&host, |_| None);
     host.stdout(&format!("jobs --all --socket {}", proxy_socket(&host).display()));
-    let reply = traffic.try_iter().last().unwrap().split_once('\t').unwrap().1.to_owned();
+    let exchanges = traffic.try_iter().map(|line| {
+        let (request, reply) = line.split_once('\t').unwrap();
+        (frame_type(&from_hex(request)), reply.to_owned())
+    });
+    let (_, reply) = exchanges.filter(|(request, _)| *request == LIST_JOBS).last().unwrap();
     fs::write(directory.join("job-list.json"), print_job_list(from_hex(&reply))).unwrap();
     fixture::write_lines(&directory.join("job-list.hex"), [reply]);
 }

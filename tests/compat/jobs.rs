@@ -2,8 +2,6 @@
 //!
 //! Each scenario is recorded once with the release on both sides. The checks replay one side against the current build.
 
-use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::Path;
@@ -180,12 +178,10 @@ fn normalize_orders(stream: &[u8]) -> Vec<Value> {
         variables.retain(|variable| ["PATH", "NAME"].contains(&name(variable).as_str()));
         // The umask and limits are those of the machine that runs the test.
         fixture::mask(&mut job, &["process"]);
-        // A supervisor compares whichever files it is given. Only 3.0.0 lists the shell of `sh -c`, and a program twice.
-        let shell = Value::serialized(&BTreeMap::from([("Program", OsString::from("sh"))])).unwrap();
+        // The only file of the user's that a scenario names is the tested program, which differs between runs.
         fixture::visit(&mut job, &["program_files"], &|files| {
-            let is_shell = |file: &Value| file.as_map().unwrap().contains(&("reference".into(), shell.clone()));
-            files.as_array_mut().unwrap().retain(|file| !is_shell(file));
-            files.as_array_mut().unwrap().dedup();
+            let is_system_program = |file: &Value| file.as_map().unwrap().contains(&("contents".into(), Value::Null));
+            files.as_array_mut().unwrap().retain(is_system_program);
         });
         *first = to_frame(&Value::Map(vec![("Job".into(), job)]));
     }

@@ -13,6 +13,7 @@ mod host;
 mod job_records;
 mod jobs;
 mod known_names;
+mod limited_jobs;
 mod occupancy_facts;
 mod outputs;
 mod placement_facts;
@@ -89,6 +90,7 @@ recorders! {
     record_job_records: job_records::record,
     record_sweep: sweeps::record,
     record_saved_scripts: saved_scripts::record,
+    record_limited_jobs: limited_jobs::record,
     record_retry: retries::record,
     record_month: stored_files::record_month,
     record_recent_logins: stored_files::record_recent_logins,

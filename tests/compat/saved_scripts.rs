@@ -20,7 +20,7 @@ fn write_scripts(host: &Host) {
 }
 
 #[track_caller]
-fn check_result(host: &Host, job: &str, code: i32, output: &str) {
+pub fn check_result(host: &Host, job: &str, code: i32, output: &str) {
     assert_eq!(Process(host.job_command(&format!("wait {job}")).spawn().unwrap()).wait(), Some(code));
     let log = run(host, &format!("logs {job}"));
     assert!(log.stdout.contains(output), "{log:?}");
