@@ -68,7 +68,7 @@ pub enum HoldStep {
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Find out whether jobs that may be retried have stopped
+    /// Find out whether these detached jobs have ended and stopped
     Survey {
         /// The ids of the jobs
         ids: Vec<String>,

@@ -21,7 +21,7 @@ use crate::jobs::control;
 use crate::jobs::detached::runner;
 use crate::jobs::execution::{detach, holder, standby, supervisor, takeover, terminal};
 use crate::jobs::kerberos::renewer;
-use crate::jobs::lookup::{deferred_cancel, limit_survey, retry_survey};
+use crate::jobs::lookup::{deferred_cancel, runner_survey};
 use crate::jobs::mpi::{agent, helper};
 use crate::jobs::records::JobStore;
 use crate::launch::local::login;
@@ -55,10 +55,10 @@ fn dispatch(args: &HoldArgs, console: &Console) -> Result<Exit, Box<dyn Error>> 
             deferred_cancel::run(ids, client, console).map_err(|failure| failure.message)?
         }
         HoldStep::Survey { ids, client } => {
-            retry_survey::run(ids, client, console).map_err(|failure| failure.message)?
+            runner_survey::run(ids, client, console).map_err(|failure| failure.message)?
         }
         HoldStep::Ended { ids, client } => {
-            limit_survey::run(ids, client, console).map_err(|failure| failure.message)?
+            runner_survey::print_ended(ids, client, console).map_err(|failure| failure.message)?
         }
         HoldStep::MpiAgent { link, host, words } => agent::run(link, host, words)?,
         HoldStep::MpiHelper => helper::run(console)?,

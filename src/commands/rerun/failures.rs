@@ -16,24 +16,24 @@ const PER_JOB_OPTIONS: [&str; 2] = ["--name", "--log"];
 /// The numbers of failures in a row.
 #[derive(Default)]
 pub(super) struct FailureCounts<'a> {
-    by_kind: BTreeMap<JobKind<'a>, usize>,
+    by_kind: BTreeMap<CheckedProperties<'a>, usize>,
     by_login: BTreeMap<&'a SshArgs, usize>,
 }
 
 impl<'a> FailureCounts<'a> {
     pub fn record(&mut self, job: &'a JobRecord, status: ExitStatus) {
         if status.success() {
-            self.by_kind.remove(&JobKind::of(job));
+            self.by_kind.remove(&CheckedProperties::of(job));
             self.by_login.remove(&job.ssh);
         } else if status.code() == Some(EXIT_SSH_FAILED) {
             *self.by_login.entry(&job.ssh).or_default() += 1;
         } else {
-            *self.by_kind.entry(JobKind::of(job)).or_default() += 1;
+            *self.by_kind.entry(CheckedProperties::of(job)).or_default() += 1;
         }
     }
 
     pub fn have_similar_jobs_failed(&self, job: &'a JobRecord) -> bool {
-        self.by_kind.get(&JobKind::of(job)).is_some_and(|count| *count >= CONSECUTIVE_FAILURES_MAX)
+        self.by_kind.get(&CheckedProperties::of(job)).is_some_and(|count| *count >= CONSECUTIVE_FAILURES_MAX)
     }
 
     pub fn has_login_failed(&self, job: &JobRecord) -> bool {
@@ -43,14 +43,14 @@ impl<'a> FailureCounts<'a> {
 
 /// The properties of a job that a submission checks.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct JobKind<'a> {
+struct CheckedProperties<'a> {
     program: Option<&'a String>,
     directory: Option<&'a String>,
     log_directory: Option<&'a Path>,
     options: Vec<&'a String>,
 }
 
-impl<'a> JobKind<'a> {
+impl<'a> CheckedProperties<'a> {
     fn of(job: &'a JobRecord) -> Self {
         let mut options = Vec::new();
         let mut words = job.submission.iter().flat_map(|details| &details.options);

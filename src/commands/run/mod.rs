@@ -30,7 +30,7 @@ use crate::jobs::caller::status::io_error_mapper;
 use crate::jobs::caller::terminal;
 use crate::jobs::detached::Submission;
 use crate::jobs::detached::launch::DetachedLaunch;
-use crate::jobs::detached::submit::{self, CommandLine};
+use crate::jobs::detached::submit::{self, SubmitOptions};
 use crate::jobs::records::{Attempt, JobStore};
 use crate::launch::launcher::{Launcher, add_port_hint};
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, WaitLimit, to_wait_limit};
@@ -139,8 +139,8 @@ fn submit_detached(
     queue_options::check(args, &launcher)?;
     let attempt = args.retries.map(|retries| Attempt { number: 1, retries });
     let max_running = args.max_running.map(|Count(limit)| limit);
-    let command_line = CommandLine { arguments, log: log.as_deref(), rerun_of, attempt, max_running };
-    let code = submit::submit(plan, launcher, requester, wait_limit(args), command_line)?;
+    let options = SubmitOptions { arguments, log: log.as_deref(), rerun_of, attempt, max_running };
+    let code = submit::submit(plan, launcher, requester, wait_limit(args), options)?;
 
     if code == 0
         && let Some(log) = log

@@ -73,6 +73,14 @@ fn refusal_prefix(credentials: &Credentials) -> String {
 
 pub(super) struct LoginHistory(PathBuf);
 
+/// Whether refused logins may be repeated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Refusals {
+    Forgotten,
+    /// The rest of the pause.
+    KeptFor(Duration),
+}
+
 impl LoginHistory {
     pub fn for_queue(queue: &Queue) -> Self {
         Self(queue.path().join("logins"))
@@ -171,11 +179,12 @@ impl LoginHistory {
         self.remove(|name| name.starts_with(PASSED_CHECK_FILE_PREFIX) || name.starts_with(OFFER_FILE_PREFIX));
     }
 
-    /// Forgets the refusals if their pause is over, and counts that as a retry. Returns the rest of the pause, or
-    /// `None` if no refusal is left. With `is_user_present` the first pause is skipped, because the user may just have
-    /// repaired the host.
-    pub fn expire_refusals(&self, is_user_present: bool) -> Option<Duration> {
-        let refused_at = self.refusal_names().filter_map(|name| self.modified(&name)).max()?;
+    /// Forgets the refusals if their pause is over, and counts that as a retry. With `is_user_present` the first pause is
+    /// skipped, because the user may just have repaired the host.
+    pub fn expire_refusals(&self, is_user_present: bool) -> Refusals {
+        let Some(refused_at) = self.refusal_names().filter_map(|name| self.modified(&name)).max() else {
+            return Refusals::Forgotten;
+        };
         let count = fs::read_to_string(self.0.join(RETRIES_FILE)).ok().and_then(|text| text.parse().ok());
         let mut retries =
             LoginRetries { count: count.unwrap_or(0), latest_at: self.modified(RETRIES_FILE).unwrap_or_default() };
@@ -185,12 +194,12 @@ impl LoginHistory {
         let now = self.modified(CLOCK_FILE).unwrap_or_else(wall_clock);
         self.remove(|name| name == CLOCK_FILE);
         if let Err(pause) = retries.try_begin(now, refused_at, is_user_present) {
-            return Some(pause);
+            return Refusals::KeptFor(pause);
         }
 
         self.write(RETRIES_FILE, retries.count.to_string().as_bytes());
         self.remove(|name| name.starts_with(REFUSED_LOGIN_FILE_PREFIX));
-        None
+        Refusals::Forgotten
     }
 
     pub fn forget_refusal(&self, LoginKey(prefix): &LoginKey, host: NodeId) {

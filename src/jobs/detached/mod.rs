@@ -16,7 +16,6 @@ mod crontab;
 mod kerberos;
 pub mod launch;
 mod launch_process;
-mod limits;
 mod logins;
 mod precheck;
 pub mod queries;
@@ -27,19 +26,20 @@ mod retries;
 pub mod runner;
 mod runner_log;
 mod saved_script;
+mod started_jobs;
 pub mod story;
 mod submission;
 pub mod submit;
-mod survey_process;
+mod survey;
 
 use std::collections::BTreeMap;
 use std::io;
 
 pub(crate) use cancellation::Cancellation;
 pub(crate) use crontab::Crontab;
-pub(crate) use retries::SurveyReport;
 pub(super) use saved_script::TEXT_VAR as SCRIPT_TEXT_VAR;
 pub(crate) use submission::Submission;
+pub(crate) use survey::SurveyReport;
 
 use super::records::{HostProcess, JobRecord, JobStore, local_hostname};
 use crate::cli::console::Console;
@@ -49,7 +49,7 @@ use crate::config::Environment;
 use crate::launch::ssh::credentials::Credentials;
 use crate::launch::ssh::login_error::is_unknown_host_key;
 use crate::model::job::JobId;
-use logins::LoginHistory;
+use logins::{LoginHistory, Refusals};
 use queue::{Queue, QueueListing, RELAUNCH_SIGNAL};
 
 /// The waiting jobs of one submitting host that cannot start by themselves.
@@ -224,9 +224,9 @@ fn retry_refused_logins(queue: &Queue, listing: &QueueListing, console: &Console
     let credentials = Credentials::current(true);
     let is_refused = history.has_refusal_of(&credentials);
     let has_changed = !is_refused && history.record_offer(&credentials);
-    // The rest of the pause, or `None` if it is over. A user at a terminal skips the first pause.
-    let pause = history.expire_refusals(console.is_stderr_terminal());
-    let should_retry = has_changed || pause.is_none();
+    // A user at a terminal skips the first pause.
+    let expiry = history.expire_refusals(console.is_stderr_terminal());
+    let should_retry = has_changed || expiry == Refusals::Forgotten;
 
     let has_waiting_jobs = !listing.waiting.is_empty();
     if has_waiting_jobs && (is_refused || should_retry) {
@@ -238,7 +238,7 @@ fn retry_refused_logins(queue: &Queue, listing: &QueueListing, console: &Console
             warn("waiting jobs have been avoiding all hosts with unknown keys", example, console);
         }
     }
-    if let Some(pause) = pause
+    if let Refusals::KeptFor(pause) = expiry
         && !has_changed
         && (is_refused || !listing.stalled.is_empty())
     {

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use super::logins::{LoginHistory, LoginKey};
+use super::logins::{LoginHistory, LoginKey, Refusals};
 use super::queue::Queue;
 use crate::cli::exit::{Exit, Failure};
 use crate::jobs::control::remote::RemoteError;
@@ -22,7 +22,7 @@ pub(crate) fn ask_unless_refused<T>(
 ) -> Result<T, RemoteError> {
     let history = LoginHistory::at(directory(store).join(host.as_u64().to_string()));
     let key = || LoginKey::new(ssh, &Credentials::current(true), true);
-    if history.expire_refusals(false).is_some()
+    if history.expire_refusals(false) != Refusals::Forgotten
         && let Some((_, failure)) = history.refused_logins(&key()).pop()
     {
         return Err(RemoteError::Login { cause: LoginError::Denied, message: failure.message });

@@ -66,14 +66,18 @@ impl DaemonRegistration {
     }
 }
 
-/// Calls `notify(false)` when turns change. Calls `notify(true)` after each new connection, because the daemon may have
-/// restarted and lost the jobs.
-pub(super) fn watch_queue(daemon: &SavedDaemonSelector, environment: &Environment, notify: impl Fn(bool)) {
+pub(super) enum QueueNotice {
+    TurnsChanged,
+    /// There is a new connection, so the daemon may have restarted and lost the jobs.
+    Subscribed,
+}
+
+pub(super) fn watch_queue(daemon: &SavedDaemonSelector, environment: &Environment, notify: impl Fn(QueueNotice)) {
     let Some(selector) = daemon.selector() else { return };
     let subscribe = || {
         let subscription = Subscription::subscribe_to_queue(&selector, environment)?;
-        notify(true);
+        notify(QueueNotice::Subscribed);
         Ok(subscription)
     };
-    stay_subscribed(subscribe, || notify(false));
+    stay_subscribed(subscribe, || notify(QueueNotice::TurnsChanged));
 }

@@ -2,8 +2,8 @@
 //! commands have exited. A submission starts it, and it exits when no job is left to start or retry.
 //!
 //! Each pass reads the queue and asks the daemon whose turn it is. The [`Dispatcher`] decides what to do, and the
-//! runner does it. Chiefly it starts *launch* processes, each of which finds a host for one job. A *stalled* job has
-//! been set aside, usually because its logins were refused. See `docs/internals/dispatch.md`.
+//! runner does it. Chiefly it starts *launch* processes, each of which finds a host for one job. [`WaitState`] lists
+//! the states of a job. See `docs/internals/dispatch.md`.
 //!
 //! There is no lock. Of two runners, the later one to register stays. The job records keep both from starting the same
 //! job.
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{mem, thread};
 
 use crossbeam::channel::{Sender, unbounded};
@@ -21,13 +21,14 @@ use nix::unistd::setsid;
 use signal_hook::iterator::Signals;
 
 use super::launch_process::LaunchProcess;
-use super::limits::{HELD_POLL_INTERVAL, HeldJobs, NamedJob, RunningLimits};
-use super::logins::LoginHistory;
-use super::queue::{DelayedJobs, Queue, RELAUNCH_SIGNAL, WAKE_SIGNAL};
-use super::registration::{self, DaemonRegistration};
+use super::logins::{LoginHistory, Refusals};
+use super::queue::{DelayedJobs, Queue, QueueListing, RELAUNCH_SIGNAL, WAKE_SIGNAL};
+use super::registration::{self, DaemonRegistration, QueueNotice};
 use super::retries::{self, Retries};
 use super::runner_log::RunnerLog;
+use super::started_jobs::StartedJobs;
 use super::submission::{SavedDaemonSelector, age, request_with_current_age};
+use super::survey::{self, Subject, Survey};
 use super::{Cancellation, Submission, story};
 use crate::cli::exit::{Exit, Failure};
 use crate::config::Environment;
@@ -42,11 +43,14 @@ use crate::os::{clock, logind, threads};
 use crate::scheduler::dispatch::backoff::Backoff;
 use crate::scheduler::dispatch::delays::Obstacle;
 use crate::scheduler::dispatch::queue::{
-    Action, DELAYED_SHAPE, Decision, DelayedGroup, Dispatcher, Event, FailReason, LaunchResult, QueuedJob,
+    Action, Decision, DelayedGroup, Dispatcher, Event, FailReason, LaunchResult, QueuedJob, WaitState,
 };
 
 /// The longest sleep. Commands on other hosts cannot wake the runner.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
+
+/// The longest sleep while a job is held. The end of a running job does not wake the runner.
+const HELD_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Collects the wake-ups of a burst, because each pass reads the whole queue.
 const SCAN_INTERVAL_MIN: Duration = Duration::from_millis(20);
@@ -108,8 +112,8 @@ pub(crate) fn run(store: JobStore) -> io::Result<()> {
     let mut runner = Runner {
         log: RunnerLog::of_queue(&queue),
         retries: Retries::new(&store),
-        limits: RunningLimits::new(&store),
-        held_jobs: HeldJobs::new(),
+        started_jobs: StartedJobs::new(&store),
+        survey: Survey::new(&store, &queue),
         queue,
         store,
         process: HostProcess::this_process()?,
@@ -121,7 +125,7 @@ pub(crate) fn run(store: JobStore) -> io::Result<()> {
         unwritten_ends: BTreeMap::new(),
         next_refusal_check: clock::now().after(Backoff::REFUSED_LOGIN.pause(1)),
         stalled_retry_count: 0,
-        published_delays: None,
+        published_reasons: Publication::Outdated,
         children_to_reap: Vec::new(),
         sender,
     };
@@ -137,11 +141,8 @@ pub(crate) fn run(store: JobStore) -> io::Result<()> {
     loop {
         let known_job_count = runner.jobs.len();
         let timeout = match runner.update() {
-            Ok(true) => {
-                let longest = if runner.held_jobs.is_empty() { POLL_INTERVAL } else { HELD_POLL_INTERVAL };
-                runner.dispatcher.time_until_next_check(clock::now()).unwrap_or(longest).min(longest)
-            }
-            Ok(false) => return Ok(()),
+            Ok(NextStep::Sleep(timeout)) => timeout,
+            Ok(NextStep::Exit) => return Ok(()),
             // The queue has been removed.
             Err(error) if error.kind() == ErrorKind::NotFound => return Err(error),
             // The home directory may be back later.
@@ -184,15 +185,15 @@ struct Runner {
     launches: BTreeMap<JobId, LaunchProcess>,
     dispatcher: Dispatcher,
     retries: Retries,
-    limits: RunningLimits,
-    held_jobs: HeldJobs,
+    started_jobs: StartedJobs,
+    survey: Survey,
     /// The ends that could not be recorded. Their jobs stay in the queue, and each pass tries again.
     unwritten_ends: BTreeMap<JobId, EndRecord>,
     next_refusal_check: Timestamp,
     /// How often stalled jobs have been queued again since a job last started.
     stalled_retry_count: u32,
     log: RunnerLog,
-    published_delays: Option<(Vec<DelayedGroup>, HeldJobs)>,
+    published_reasons: Publication,
     /// Launch processes that are ending, or that coordinate a running job.
     children_to_reap: Vec<Child>,
     sender: Sender<Notice>,
@@ -202,7 +203,38 @@ struct WaitingJob {
     request: JobRequest,
     submitted: SystemTime,
     daemon: SavedDaemonSelector,
-    max_running: Option<u32>,
+}
+
+/// What follows a pass.
+enum NextStep {
+    /// For at most this long.
+    Sleep(Duration),
+    Exit,
+}
+
+#[derive(PartialEq, Eq)]
+enum Role {
+    Active,
+    /// Another runner has taken over the queue.
+    Replaced,
+}
+
+#[derive(PartialEq, Eq)]
+enum QueueContents {
+    /// Stalled jobs do not count.
+    Empty,
+    Jobs,
+}
+
+/// What the queue's file of reasons says.
+#[derive(PartialEq, Eq)]
+enum Publication {
+    /// This runner has not written it, or its last attempt has failed.
+    Outdated,
+    Current {
+        delayed: Vec<DelayedGroup>,
+        held_by_limit: BTreeMap<u32, BTreeSet<JobId>>,
+    },
 }
 
 /// Why a job in the queue cannot be loaded.
@@ -215,10 +247,10 @@ enum LoadError {
 }
 
 impl Runner {
-    /// Makes one pass over the queue. Returns false if this runner is no longer needed.
-    fn update(&mut self) -> io::Result<bool> {
-        if !self.try_become_active_runner()? {
-            return Ok(false);
+    /// Makes one pass over the queue.
+    fn update(&mut self) -> io::Result<NextStep> {
+        if self.claim_queue()? == Role::Replaced {
+            return Ok(NextStep::Exit);
         }
         Cancellation::apply_announced(&self.store);
         for id in administrator::cancelled_jobs() {
@@ -229,59 +261,94 @@ impl Runner {
         }
         self.reap_launch_processes();
         self.handle(Event::TimePassed);
-        self.expire_refusals()?;
+        self.expire_refusals();
+        self.receive_survey();
         let result = self.retries.update(|id| self.jobs.contains_key(&id), &mut self.log);
         self.log.check("watch the jobs that have retries", result);
 
-        let is_empty =
-            self.read_queue()? && !retries::is_any_possible(&self.store)? && self.stalled_jobs_to_retry()?.is_empty();
-        self.apply_running_limits()?;
-        self.publish_delays();
-        if is_empty {
-            self.log.add("no job is waiting");
-            self.log.flush();
-            // Unregister, and then read the queue again: a submitter that still saw this runner has saved its job by
-            // then.
-            self.queue.clear_runner();
-            if self.read_queue()? && !retries::is_any_possible(&self.store)? {
-                self.store.prune();
-                return Ok(false);
-            }
-            return self.update();
+        let is_finished = self.read_queue()? == QueueContents::Empty
+            && !retries::is_any_possible(&self.store)?
+            && self.stalled_jobs_to_retry().is_empty();
+        self.count_running_jobs()?;
+        self.start_due_survey();
+        self.publish_reasons();
+        if is_finished {
+            return self.leave_queue();
         }
-        let mut runnable_jobs = self.register_jobs();
-        runnable_jobs.retain(|id| !self.held_jobs.contains_key(id));
-        self.handle(Event::Turns(runnable_jobs));
-        Ok(true)
+
+        let turns = self.register_jobs();
+        self.handle(Event::Turns(turns));
+
+        let longest = if self.held_jobs().next().is_some() { HELD_POLL_INTERVAL } else { POLL_INTERVAL };
+        Ok(NextStep::Sleep(self.dispatcher.time_until_next_check(clock::now()).unwrap_or(longest).min(longest)))
     }
 
-    /// Finds the jobs that `--max-running` holds, and stops the launches of those that were not held before.
-    fn apply_running_limits(&mut self) -> io::Result<()> {
-        let mut jobs: Vec<&WaitingJob> = self.jobs.values().collect();
-        jobs.sort_by_key(|job| job.submitted);
-        let mut jobs: Vec<NamedJob> = jobs
-            .iter()
-            .map(|job| NamedJob { id: job.request.id, name: &job.request.label, max_running: job.max_running })
-            .collect();
-
-        let previously_held = mem::replace(&mut self.held_jobs, self.limits.find_held_jobs(&jobs)?);
-        jobs.retain(|job| self.held_jobs.contains_key(&job.id));
-        self.log.check("ask whether running jobs have ended", self.limits.survey_hosts(&jobs));
-
-        let newly_held: Vec<JobId> =
-            jobs.iter().map(|job| job.id).filter(|id| !previously_held.contains_key(id)).collect();
-        for id in newly_held {
-            self.handle(Event::Held(id));
+    /// Registers this runner, unless another one is alive, which is then woken.
+    fn claim_queue(&self) -> io::Result<Role> {
+        match self.queue.runner() {
+            Some(runner) if runner == self.process => Ok(Role::Active),
+            Some(runner) if runner.signal(WAKE_SIGNAL) => Ok(Role::Replaced),
+            _ => self.queue.set_runner(&self.process).map(|()| Role::Active),
         }
+    }
+
+    /// Unregisters, and then reads the queue again: a submitter that still saw this runner has saved its job by then.
+    fn leave_queue(&mut self) -> io::Result<NextStep> {
+        self.log.add("no job is waiting");
+        self.log.flush();
+        self.queue.clear_runner();
+        if self.read_queue()? == QueueContents::Empty && !retries::is_any_possible(&self.store)? {
+            self.store.prune();
+            return Ok(NextStep::Exit);
+        }
+        self.update()
+    }
+
+    /// Each held job, and its limit.
+    fn held_jobs(&self) -> impl Iterator<Item = (JobId, u32)> {
+        self.dispatcher.states().iter().filter_map(|(id, state)| match state {
+            WaitState::Held { limit } => Some((*id, *limit)),
+            WaitState::Admitted | WaitState::Delayed | WaitState::Stalled => None,
+        })
+    }
+
+    fn stalled_jobs(&self) -> BTreeSet<JobId> {
+        let stalled = self.dispatcher.states().iter().filter(|(_, state)| **state == WaitState::Stalled);
+        stalled.map(|(id, _)| *id).collect()
+    }
+
+    fn count_running_jobs(&mut self) -> io::Result<()> {
+        if !self.dispatcher.has_limited_jobs() {
+            return Ok(());
+        }
+
+        self.started_jobs.forget_ended();
+        // Further running jobs could only hold more, so the slow search for them is skipped if all are held.
+        if !self.dispatcher.would_hold_all(&self.started_jobs.count()) {
+            self.started_jobs.search(|id| self.jobs.contains_key(&id))?;
+        }
+        self.handle(Event::Counted(self.started_jobs.count()));
         Ok(())
     }
 
-    /// Returns false if another runner is registered, which is then woken.
-    fn try_become_active_runner(&self) -> io::Result<bool> {
-        match self.queue.runner() {
-            Some(runner) if runner == self.process => Ok(true),
-            Some(runner) if runner.signal(WAKE_SIGNAL) => Ok(false),
-            _ => self.queue.set_runner(&self.process).map(|()| true),
+    /// Asks about the attempts that may be retried, and the running jobs for which held ones wait.
+    fn start_due_survey(&mut self) {
+        let held_by_name: BTreeMap<&str, &WaitingJob> =
+            self.held_jobs().map(|(id, _)| (self.jobs[&id].request.label.as_str(), &self.jobs[&id])).collect();
+        let awaited_jobs = self.started_jobs.iter().filter_map(|(&id, started)| {
+            let held = held_by_name.get(started.name.as_str())?;
+            let not_before = started.found_at.after(survey::INTERVAL_MIN);
+            Some(Subject { id, daemon: &held.daemon, environment_of: held.request.id, not_before })
+        });
+
+        let subjects = self.retries.survey_subjects().chain(awaited_jobs).collect();
+        self.log.check("ask whether running jobs have ended", self.survey.start_if_due(subjects));
+    }
+
+    fn receive_survey(&mut self) {
+        if let Some(Some(result)) = self.log.check("ask whether running jobs have ended", self.survey.take_result()) {
+            self.started_jobs.record_survey(&result);
+            self.retries.record_survey(&result.report);
         }
     }
 
@@ -299,7 +366,7 @@ impl Runner {
         self.log.add(format_args!("{id} {decision}"));
         match &decision {
             Decision::Launch | Decision::Check => {
-                let result = self.start_launch_process(id, decision == Decision::Check);
+                let result = self.start_launch_process(id, &decision);
                 return result.err().map(|result| Event::LaunchEnded(id, result));
             }
             Decision::Stop(_) => self.children_to_reap.extend(self.launches.remove(&id).map(LaunchProcess::stop)),
@@ -309,8 +376,7 @@ impl Runner {
         None
     }
 
-    /// With `is_check`, the process only finds out whether the job could start now.
-    fn start_launch_process(&mut self, id: JobId, is_check: bool) -> Result<(), LaunchResult> {
+    fn start_launch_process(&mut self, id: JobId, decision: &Decision) -> Result<(), LaunchResult> {
         let mut submission = self.queue.read(id).map_err(|error| {
             let message = self.describe_unreadable_job(id, &error);
             if is_damage(&error) {
@@ -322,7 +388,7 @@ impl Runner {
             }
             LaunchResult::Blocked(Obstacle { concerns_only_this_job: true, ..Obstacle::new(message) })
         })?;
-        submission.is_check = is_check;
+        submission.is_check = *decision == Decision::Check;
 
         // An earlier launch of this job may have left a list.
         self.log.check("remove a list of avoided hosts", self.queue.set_skipped_hosts(id, &[]));
@@ -356,34 +422,36 @@ impl Runner {
 
     /// Lets the jobs retry refused logins once their pause is over. A refusal may be temporary, for example until the
     /// host has mounted the home directories.
-    fn expire_refusals(&mut self) -> io::Result<()> {
+    fn expire_refusals(&mut self) {
         if clock::now() < self.next_refusal_check {
-            return Ok(());
+            return;
         }
 
-        let stalled_jobs = self.stalled_jobs_to_retry()?;
+        let stalled_jobs = self.stalled_jobs_to_retry();
         let history = LoginHistory::for_queue(&self.queue);
         let had_refusals = !history.all_refused_logins().is_empty();
-        // `pause` is the rest of the pause, or `None` once the refusals are forgotten. The launches must then start
-        // over, just as with new credentials.
-        let pause = history.expire_refusals(false);
-        self.next_refusal_check = clock::now().after(pause.unwrap_or(Backoff::REFUSED_LOGIN.pause(1)));
-        if had_refusals && pause.is_none() {
+        if let Refusals::KeptFor(pause) = history.expire_refusals(false) {
+            self.next_refusal_check = clock::now().after(pause);
+            return;
+        }
+
+        self.next_refusal_check = clock::now().after(Backoff::REFUSED_LOGIN.pause(1));
+        if had_refusals {
+            // The launches must start over, just as with new credentials.
             self.handle(Event::CredentialsChanged);
             self.requeue(&stalled_jobs);
         }
-        Ok(())
     }
 
     /// The stalled jobs to queue again when refused logins are next retried. There are none unless the refused login
     /// has worked before, which suggests a temporary fault on the hosts.
-    fn stalled_jobs_to_retry(&self) -> io::Result<BTreeSet<JobId>> {
+    fn stalled_jobs_to_retry(&self) -> BTreeSet<JobId> {
         if self.stalled_retry_count >= STALLED_RETRIES_MAX
             || !LoginHistory::for_queue(&self.queue).has_refused_login_worked()
         {
-            return Ok(BTreeSet::new());
+            return BTreeSet::new();
         }
-        Ok(self.queue.list()?.stalled)
+        self.stalled_jobs()
     }
 
     fn requeue(&mut self, stalled_jobs: &BTreeSet<JobId>) {
@@ -436,12 +504,18 @@ impl Runner {
         self.forget_job(id);
     }
 
-    /// Returns whether no job is left.
-    fn read_queue(&mut self) -> io::Result<bool> {
-        let waiting = self.queue.list()?.waiting;
+    /// Tells the dispatcher which jobs have left the queue, have stalled or are new.
+    fn read_queue(&mut self) -> io::Result<QueueContents> {
+        let QueueListing { waiting, stalled, .. } = self.queue.list()?;
         let removed_ids: Vec<JobId> = self.jobs.keys().filter(|id| !waiting.contains(id)).copied().collect();
         for id in removed_ids {
             self.handle_removed_job(id);
+        }
+
+        // A job that is renamed during the listing can appear under both names.
+        let stalled = &stalled - &waiting;
+        for &id in self.stalled_jobs().symmetric_difference(&stalled) {
+            self.handle(if stalled.contains(&id) { Event::Stalled(id) } else { Event::Removed(id) });
         }
 
         let unwritten_ends = mem::take(&mut self.unwritten_ends);
@@ -462,14 +536,18 @@ impl Runner {
                 }
                 Err(LoadError::Unusable(reason)) => {
                     self.log.add(format_args!("{id} stalled: {reason}"));
-                    self.log.check("set a job aside", self.queue.mark_job_stalled(id, &reason));
+                    if self.log.check("set a job aside", self.queue.mark_job_stalled(id, &reason)).is_some() {
+                        self.handle(Event::Stalled(id));
+                    }
                 }
                 Err(LoadError::Damaged(message)) => {
                     self.perform(Action { job: id, decision: Decision::Fail(FailReason::Damaged(message)) });
                 }
             }
         }
-        Ok(self.jobs.is_empty() && self.unwritten_ends.is_empty() && !has_unreadable_jobs)
+
+        let is_empty = self.jobs.is_empty() && self.unwritten_ends.is_empty() && !has_unreadable_jobs;
+        Ok(if is_empty { QueueContents::Empty } else { QueueContents::Jobs })
     }
 
     /// Adds the job to `self.jobs` if its record says that it waits.
@@ -489,32 +567,28 @@ impl Runner {
             message if error.raw_os_error().is_some() => LoadError::Temporary(message),
             message => LoadError::Unusable(message),
         })?;
-        let group = submission.group();
-        let max_running = submission.record.max_running();
-        let Submission { request, submitted, wait_limit, daemon, .. } = submission;
-        let submitted_at = clock::now().before(age(submitted));
-        self.handle(Event::Submitted(QueuedJob { id, shape: request.shape, group, submitted_at, wait_limit }));
-        self.jobs.insert(id, WaitingJob { request, submitted, daemon, max_running });
+        self.handle(Event::Submitted(to_queued_job(&submission)));
+
+        let Submission { request, submitted, daemon, .. } = submission;
+        self.jobs.insert(id, WaitingJob { request, submitted, daemon });
         Ok(())
     }
 
     /// Writes why jobs are delayed or held to the queue, for `peermon jobs`.
-    fn publish_delays(&mut self) {
-        let groups = self.dispatcher.delayed_groups();
-        if self.published_delays.as_ref().is_some_and(|(delayed, held)| *delayed == groups && *held == self.held_jobs) {
-            return;
+    fn publish_reasons(&mut self) {
+        let delayed = self.dispatcher.delayed_groups();
+        let mut held_by_limit: BTreeMap<u32, BTreeSet<JobId>> = BTreeMap::new();
+        for (id, limit) in self.held_jobs() {
+            held_by_limit.entry(limit).or_default().insert(id);
         }
 
-        let describe = |group: &DelayedGroup| DelayedJobs {
-            cause: group.cause.clone(),
-            next_check_at: group.next_check_at.map(|at| clock::wall_seconds() + at.since(clock::now()).as_secs()),
-            jobs: group.jobs.iter().copied().collect(),
-            is_held: false,
-        };
-        let delays: Vec<DelayedJobs> = groups.iter().map(describe).chain(describe_held_jobs(&self.held_jobs)).collect();
-
-        let result = self.log.check("publish why jobs are delayed", self.queue.set_delays(&delays));
-        self.published_delays = result.map(|()| (groups, self.held_jobs.clone()));
+        let reasons: Vec<DelayedJobs> =
+            delayed.iter().map(describe_delayed).chain(held_by_limit.iter().map(describe_held)).collect();
+        let publication = Publication::Current { delayed, held_by_limit };
+        if publication != self.published_reasons {
+            let is_written = self.log.check("publish why jobs are delayed", self.queue.set_delays(&reasons)).is_some();
+            self.published_reasons = if is_written { publication } else { Publication::Outdated };
+        }
     }
 
     /// Tells the daemons which jobs wait, and returns those whose turn it is.
@@ -526,12 +600,11 @@ impl Runner {
                 let environment = self.environment.clone();
                 let sender = self.sender.clone();
                 threads::spawn(move || {
-                    registration::watch_queue(&daemon, &environment, |is_new_subscription| {
+                    registration::watch_queue(&daemon, &environment, |notice| {
                         // The runner may be exiting.
-                        let _ = sender.send(if is_new_subscription {
-                            Notice::Subscribed(daemon.clone())
-                        } else {
-                            Notice::Wake
+                        let _ = sender.send(match notice {
+                            QueueNotice::TurnsChanged => Notice::Wake,
+                            QueueNotice::Subscribed => Notice::Subscribed(daemon.clone()),
                         });
                     });
                 });
@@ -542,15 +615,8 @@ impl Runner {
         for (daemon, registration) in &mut self.registrations {
             let mut jobs: Vec<&WaitingJob> = self.jobs.values().filter(|job| job.daemon == *daemon).collect();
             jobs.sort_by_key(|job| job.submitted);
-            // Jobs that the same hosts can serve have the same *shape*, and the daemon gives turns to only a few of
-            // each. Delayed and held jobs get a separate shape, so that they take no turns from jobs that can start.
-            let shape = |job: &WaitingJob| {
-                if self.held_jobs.contains_key(&job.request.id) {
-                    return DELAYED_SHAPE;
-                }
-                self.dispatcher.delayed_shape(job.request.id).unwrap_or(job.request.shape)
-            };
-            let shapes: Vec<(JobId, u64)> = jobs.iter().map(|job| (job.request.id, shape(job))).collect();
+            let shapes: Vec<(JobId, u64)> =
+                jobs.iter().map(|job| (job.request.id, self.dispatcher.shape(job.request.id))).collect();
             let request = |id| request_with_current_age(&self.jobs[&id].request, self.jobs[&id].submitted);
             runnable_jobs.extend(registration.update(daemon, &self.environment, &shapes, request, &mut self.log));
         }
@@ -558,19 +624,31 @@ impl Runner {
     }
 }
 
-/// One group for each limit.
-fn describe_held_jobs(held: &HeldJobs) -> impl Iterator<Item = DelayedJobs> {
-    let mut jobs_by_limit: BTreeMap<u32, BTreeSet<JobId>> = BTreeMap::new();
-    for (id, limit) in held {
-        jobs_by_limit.entry(*limit).or_default().insert(*id);
+fn to_queued_job(submission: &Submission) -> QueuedJob {
+    QueuedJob {
+        id: submission.record.id,
+        shape: submission.request.shape,
+        group: submission.group(),
+        submitted_at: clock::now().before(age(submission.submitted)),
+        sequence: submission.submitted.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as u64,
+        name: submission.request.label.clone(),
+        max_running: submission.record.max_running(),
+        wait_limit: submission.wait_limit,
     }
+}
 
-    jobs_by_limit.into_iter().map(|(limit, jobs)| DelayedJobs {
-        cause: format!("held by --max-running {limit}"),
-        next_check_at: None,
-        jobs,
-        is_held: true,
-    })
+fn describe_delayed(group: &DelayedGroup) -> DelayedJobs {
+    DelayedJobs {
+        cause: group.cause.clone(),
+        next_check_at: group.next_check_at.map(|at| clock::wall_seconds() + at.since(clock::now()).as_secs()),
+        jobs: group.jobs.iter().copied().collect(),
+        is_held: false,
+    }
+}
+
+fn describe_held((limit, jobs): (&u32, &BTreeSet<JobId>)) -> DelayedJobs {
+    let cause = format!("held by --max-running {limit}");
+    DelayedJobs { cause, next_check_at: None, jobs: jobs.clone(), is_held: true }
 }
 
 fn is_damage(error: &io::Error) -> bool {

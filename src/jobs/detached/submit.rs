@@ -44,7 +44,7 @@ use crate::scheduler::reservation::waiter::WaitLimit;
 /// How often to try to replace a runner. The old one stays if it registers itself again before the new one does.
 const RUNNER_REPLACEMENTS_MAX: usize = 5;
 
-pub(crate) struct CommandLine<'a> {
+pub(crate) struct SubmitOptions<'a> {
     /// All arguments of `peermon run`, beginning with the program.
     pub arguments: Vec<OsString>,
     pub log: Option<&'a Path>,
@@ -59,12 +59,12 @@ pub(crate) fn submit(
     mut launcher: Launcher<'_>,
     mut requester: ReservationRequester,
     wait_limit: WaitLimit,
-    command_line: CommandLine<'_>,
+    submit_options: SubmitOptions<'_>,
 ) -> Result<i32, Failure> {
     let console = plan.console.clone();
     let store =
         JobStore::open(&launcher.query().settings.environment).map_err(io_error_mapper("find the job records"))?;
-    let record = build_record(&plan, &launcher.login().options, &command_line, &store);
+    let record = build_record(&plan, &launcher.login().options, &submit_options, &store);
     let keeps_environment = launcher.query().settings.files.ssh.keep_environment.unwrap_or(true);
     let queue = Queue::of_host(&store, &record.origin);
 
@@ -76,7 +76,7 @@ pub(crate) fn submit(
     }
 
     let limit = if let WaitLimit::For(limit) = wait_limit { Some(limit) } else { None };
-    let mut submission = Submission::capture(command_line.arguments, record, &plan, limit, &store);
+    let mut submission = Submission::capture(submit_options.arguments, record, &plan, limit, &store);
     submission.apply_saved_script(&mut plan);
     plan.note_submitted_scripts();
     submission.script_versions.clone_from(&plan.submitted_scripts);
@@ -155,10 +155,10 @@ fn runner_pid(queue: &Queue) -> Option<i32> {
     queue.runner().filter(|runner| runner.is_running() == Some(true)).map(|runner| runner.pid)
 }
 
-fn build_record(plan: &JobPlan, ssh: &SshOptions, command_line: &CommandLine, store: &JobStore) -> JobRecord {
+fn build_record(plan: &JobPlan, ssh: &SshOptions, submit_options: &SubmitOptions, store: &JobStore) -> JobRecord {
     let request = &plan.request;
     let now_micros = clock::unix_micros();
-    let CommandLine { arguments, log, rerun_of, attempt, max_running } = command_line;
+    let SubmitOptions { arguments, log, rerun_of, attempt, max_running } = submit_options;
     let to_text = |word: &OsString| word.to_string_lossy().into_owned();
     // The options are the words between `peermon run` and the job's command.
     let options = arguments.iter().take(arguments.len() - plan.spec.command.len()).skip(2);

@@ -7,10 +7,9 @@
 pub mod attempts;
 mod batch;
 pub mod deferred_cancel;
-pub mod limit_survey;
 pub mod omissions;
 pub mod other_users;
-pub mod retry_survey;
+pub mod runner_survey;
 pub mod select;
 pub mod session;
 mod state;

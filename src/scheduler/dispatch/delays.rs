@@ -76,10 +76,6 @@ enum State {
 }
 
 impl Delays {
-    pub fn is_empty(&self) -> bool {
-        self.groups.is_empty()
-    }
-
     /// Why the group is delayed, if it is.
     pub fn cause(&self, group: u64) -> Option<&str> {
         self.groups.get(&group).filter(|delay| delay.state != State::Released).map(|delay| &*delay.cause)

@@ -1,11 +1,8 @@
 //! Decides which of a user's queued jobs look for a host, which wait, and which fail. The *runner*, the process that
 //! manages the queue, reports events and performs the returned actions.
 //!
-//! When the daemon gives a job its *turn*, the job can get a *launch*: a process that looks for a host and starts the
-//! job there. If no host can start it, its whole group of similar jobs is *delayed*. One job of the group then makes
-//! periodic *checks*, which ask the hosts without starting anything.
-//!
-//! The work for an event depends on the jobs that it affects, not on the length of the queue.
+//! Every job in the queue has one [`WaitState`]. When the daemon gives an admitted job its *turn*, the job can get a
+//! *launch*: a process that looks for a host and starts the job there.
 
 #[cfg(test)]
 mod tests;
@@ -15,6 +12,7 @@ use std::time::Duration;
 use std::{fmt, mem};
 
 use super::delays::{Delays, Obstacle};
+use super::limits::{self, RunningCounts};
 use super::slots::{self, LaunchCandidate};
 use crate::model::Timestamp;
 use crate::model::job::JobId;
@@ -25,9 +23,23 @@ const LAUNCH_CRASHES_MAX: u8 = 3;
 
 /// The daemon gives turns to only a few jobs of each shape. Delayed and held jobs are registered under this one, so
 /// that they take no turns from jobs that can start.
-pub const DELAYED_SHAPE: u64 = u64::MAX;
+const BLOCKED_SHAPE: u64 = u64::MAX;
 
-#[derive(Clone, Copy, Debug)]
+/// The state of a job in the queue. If several apply, the job is in the last of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitState {
+    /// The job looks for a host whenever it has its turn.
+    Admitted,
+    /// No host can start its group of similar jobs. One job of the group makes periodic *checks*, which ask the hosts
+    /// without starting anything.
+    Delayed,
+    /// `--max-running` keeps the job from starting.
+    Held { limit: u32 },
+    /// The job is set aside until its user acts or its refused logins are repeated.
+    Stalled,
+}
+
+#[derive(Clone, Debug)]
 pub struct QueuedJob {
     pub id: JobId,
     /// Equal for jobs that the same hosts can serve. Such jobs wait behind each other.
@@ -36,19 +48,27 @@ pub struct QueuedJob {
     /// are delayed together.
     pub group: u64,
     pub submitted_at: Timestamp,
+    /// Grows with each submission. `submitted_at` is too inexact to order the jobs of one loop.
+    pub sequence: u64,
+    pub name: String,
+    /// `--max-running`
+    pub max_running: Option<u32>,
     /// `--wait`
     pub wait_limit: Option<Duration>,
 }
 
 #[derive(Clone, Debug)]
 pub enum Event {
+    /// The job is new, or is no longer stalled.
     Submitted(QueuedJob),
-    /// The job has started, been cancelled, or *stalled*: it is set aside, usually until its user acts.
+    Stalled(JobId),
+    /// The job has left the queue, usually because it has started or been cancelled.
     Removed(JobId),
     /// A launch or check that was not stopped has ended without starting the job.
     LaunchEnded(JobId, LaunchResult),
-    /// `--max-running` keeps the job from starting at present. It gets no turn until that changes.
-    Held(JobId),
+    /// The running jobs have been counted. Only this event admits a job with a limit, so the count must include all
+    /// jobs that have been reported as removed and still run.
+    Counted(RunningCounts),
     /// The daemon lets these jobs ask for hosts.
     Turns(BTreeSet<JobId>),
     /// Logins that were refused may work now.
@@ -122,6 +142,8 @@ pub struct DelayedGroup {
 
 #[derive(Debug, Default)]
 pub struct Dispatcher {
+    states: BTreeMap<JobId, WaitState>,
+    /// The jobs that are not stalled.
     jobs: BTreeMap<JobId, WaitingJob>,
     groups: BTreeMap<u64, BTreeSet<JobId>>,
     /// When each job's `--wait` ends.
@@ -143,13 +165,13 @@ impl Dispatcher {
     pub fn handle_event(&mut self, now: Timestamp, event: Event) -> Vec<Action> {
         match event {
             Event::Submitted(job) => self.add(now, job),
+            Event::Stalled(id) => {
+                self.remove(id);
+                self.states.insert(id, WaitState::Stalled);
+            }
             Event::Removed(id) => self.remove(id),
             Event::LaunchEnded(id, result) => self.handle_launch_end(now, id, result),
-            Event::Held(id) => {
-                if self.launches.contains(&id) {
-                    self.stop(id, StopReason::Held);
-                }
-            }
+            Event::Counted(running) => self.apply_limits(&running),
             Event::Turns(ids) => {
                 self.assign_launches(now, &ids);
                 self.start_due_check(now);
@@ -165,14 +187,29 @@ impl Dispatcher {
         mem::take(&mut self.actions)
     }
 
-    /// The shape under which the daemon should know the job, if it is delayed.
+    /// The jobs in the queue, by id.
     #[must_use]
-    pub fn delayed_shape(&self, id: JobId) -> Option<u64> {
-        // The runner asks about every job, so the usual case needs no search.
-        if self.delays.is_empty() {
-            return None;
-        }
-        self.delays.cause(self.jobs.get(&id)?.queued.group).map(|_| DELAYED_SHAPE)
+    pub fn states(&self) -> &BTreeMap<JobId, WaitState> {
+        &self.states
+    }
+
+    /// The shape under which the daemon should know the job.
+    #[must_use]
+    pub fn shape(&self, id: JobId) -> u64 {
+        if self.is_admitted(id) { self.jobs[&id].queued.shape } else { BLOCKED_SHAPE }
+    }
+
+    /// Whether the running jobs need to be counted.
+    #[must_use]
+    pub fn has_limited_jobs(&self) -> bool {
+        self.jobs.values().any(|job| job.queued.max_running.is_some())
+    }
+
+    /// Whether this count would hold every job that has a limit.
+    #[must_use]
+    pub fn would_hold_all(&self, running: &RunningCounts) -> bool {
+        let held = self.find_held(running);
+        self.jobs.values().all(|job| job.queued.max_running.is_none() || held.contains_key(&job.queued.id))
     }
 
     #[must_use]
@@ -191,8 +228,35 @@ impl Dispatcher {
         self.delays.time_until_next_check(now)
     }
 
+    fn is_admitted(&self, id: JobId) -> bool {
+        self.states.get(&id) == Some(&WaitState::Admitted)
+    }
+
+    fn is_held(&self, id: JobId) -> bool {
+        matches!(self.states.get(&id), Some(WaitState::Held { .. }))
+    }
+
+    /// The state of those jobs of `group` that are not held.
+    fn group_state(&self, group: u64) -> WaitState {
+        if self.delays.cause(group).is_some() { WaitState::Delayed } else { WaitState::Admitted }
+    }
+
+    /// Call this when the delay of `group` has begun or ended.
+    fn update_group(&mut self, group: u64) {
+        let state = self.group_state(group);
+        for id in self.groups.get(&group).into_iter().flatten() {
+            if !self.is_held(*id) {
+                self.states.insert(*id, state);
+            }
+        }
+    }
+
     fn add(&mut self, now: Timestamp, job: QueuedJob) {
-        self.jobs.insert(job.id, WaitingJob { queued: job, last_launch_time: None, crash_count: 0 });
+        let state = match job.max_running {
+            Some(limit) => WaitState::Held { limit },
+            None => self.group_state(job.group),
+        };
+        self.states.insert(job.id, state);
         self.groups.entry(job.group).or_default().insert(job.id);
         if let Some(limit) = job.wait_limit {
             self.deadlines.insert((job.submitted_at.after(limit), job.id));
@@ -200,9 +264,11 @@ impl Dispatcher {
 
         // The user may have repaired what delays its group.
         self.delays.check_soon(job.group, now);
+        self.jobs.insert(job.id, WaitingJob { queued: job, last_launch_time: None, crash_count: 0 });
     }
 
     fn remove(&mut self, id: JobId) {
+        self.states.remove(&id);
         let Some(WaitingJob { queued: job, .. }) = self.jobs.remove(&id) else { return };
         if let Some(limit) = job.wait_limit {
             self.deadlines.remove(&(job.submitted_at.after(limit), id));
@@ -224,6 +290,34 @@ impl Dispatcher {
         }
     }
 
+    /// The jobs that `--max-running` holds, with their limits. Places go to the oldest jobs, but a job keeps its place
+    /// once it has one, because it may be starting right now.
+    fn find_held(&self, running: &RunningCounts) -> BTreeMap<JobId, u32> {
+        let mut jobs: Vec<&QueuedJob> = self.jobs.values().map(|job| &job.queued).collect();
+        jobs.sort_by_cached_key(|job| {
+            let has_place = job.max_running.is_some() && !self.is_held(job.id);
+            (!has_place, job.sequence)
+        });
+        limits::find_held(running, jobs.into_iter())
+    }
+
+    fn apply_limits(&mut self, running: &RunningCounts) {
+        let held = self.find_held(running);
+        for id in self.launches.clone() {
+            if held.contains_key(&id) && !self.is_held(id) {
+                self.stop(id, StopReason::Held);
+            }
+        }
+
+        for (id, job) in &self.jobs {
+            let state = match held.get(id) {
+                Some(&limit) => WaitState::Held { limit },
+                None => self.group_state(job.queued.group),
+            };
+            self.states.insert(*id, state);
+        }
+    }
+
     fn handle_launch_end(&mut self, now: Timestamp, id: JobId, result: LaunchResult) {
         self.launches.remove(&id);
         let Some(job) = self.jobs.get_mut(&id) else { return };
@@ -231,7 +325,7 @@ impl Dispatcher {
 
         match result {
             LaunchResult::Ready => {
-                self.delays.release(group);
+                self.release(group);
                 self.decide(id, Decision::Release);
             }
             LaunchResult::Blocked(obstacle) => self.delay(now, id, obstacle),
@@ -248,6 +342,11 @@ impl Dispatcher {
         }
     }
 
+    fn release(&mut self, group: u64) {
+        self.delays.release(group);
+        self.update_group(group);
+    }
+
     fn delay(&mut self, now: Timestamp, id: JobId, obstacle: Obstacle) {
         if obstacle.concerns_only_this_job {
             self.move_to_own_group(id);
@@ -258,8 +357,11 @@ impl Dispatcher {
         }
 
         let Obstacle { cause, code, .. } = obstacle.clone();
+        let pause = self.delays.record_obstacle(group, id, obstacle, now);
+        self.update_group(group);
+
         // `None` means that every host has rejected the group for 15 minutes, so all its jobs fail.
-        match self.delays.record_obstacle(group, id, obstacle, now) {
+        match pause {
             Some(pause) => self.decide(id, Decision::Delay { cause, pause }),
             None => {
                 for member in self.groups[&group].clone() {
@@ -274,7 +376,7 @@ impl Dispatcher {
         let Some(job) = self.jobs.get_mut(&id) else { return };
         let group = mem::replace(&mut job.queued.group, id.as_u64());
         if group != id.as_u64() {
-            self.delays.release(group);
+            self.release(group);
             self.leave_group(id, group);
             self.groups.entry(id.as_u64()).or_default().insert(id);
         }
@@ -285,17 +387,17 @@ impl Dispatcher {
         let expired = self.deadlines.iter().take_while(|(deadline, _)| *deadline <= now);
         let ids: Vec<JobId> = expired.map(|(_, id)| *id).filter(|id| !self.launches.contains(id)).collect();
         for id in ids {
-            let job = self.jobs[&id].queued;
-            let cause = self.delays.cause(job.group).map(str::to_owned);
-            self.fail(id, FailReason::TimedOut { limit: job.wait_limit.unwrap_or_default(), cause });
+            let QueuedJob { group, wait_limit, .. } = self.jobs[&id].queued;
+            let cause = self.delays.cause(group).map(str::to_owned);
+            self.fail(id, FailReason::TimedOut { limit: wait_limit.unwrap_or_default(), cause });
         }
     }
 
-    /// Shares the limited launch processes among the jobs that have a turn or a launch, except those that are delayed.
+    /// Shares the limited launch processes among the admitted jobs that have a turn or a launch.
     fn assign_launches(&mut self, now: Timestamp, turns: &BTreeSet<JobId>) {
         let mut jobs: Vec<&WaitingJob> = turns.union(&self.launches).filter_map(|id| self.jobs.get(id)).collect();
-        jobs.retain(|job| self.delays.cause(job.queued.group).is_none());
-        jobs.sort_by_key(|job| job.queued.submitted_at);
+        jobs.retain(|job| self.is_admitted(job.queued.id));
+        jobs.sort_by_key(|job| job.queued.sequence);
         let to_candidate = |job: &WaitingJob| LaunchCandidate {
             id: job.queued.id,
             shape: job.queued.shape,

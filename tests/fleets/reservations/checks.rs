@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use peermon::model::job::JobId;
+use peermon::scheduler::dispatch::queue::WaitState;
 
 use super::job::Submission;
 use super::lab::Lab;
+use super::runner::User;
 use super::scenario::{HOUR, MINUTE};
 
 const IDLE_TIME_MAX: Duration = Duration::from_secs(120);
@@ -28,6 +30,7 @@ pub enum Check {
     FewRefusals,
     FewFailures,
     OneAttempt,
+    WithinLimit,
     TrueReason,
     AllEnd,
 }
@@ -77,6 +80,11 @@ impl Lab {
             self.report(Check::OneAttempt, format!("{} starts twice", job.request.id));
         }
 
+        if self.is_at_limit(job) {
+            self.report(Check::WithinLimit, format!("{} starts beyond its limit", job.request.id));
+        }
+        self.user(job.stream.user).running.insert(job.request.id, job.stream.program);
+
         let seen = &mut self.observations;
         seen.idle_since.retain(|(idle_host, _), _| *idle_host != host);
         if !self.scenario.is_broken(host, now) {
@@ -97,6 +105,7 @@ impl Lab {
 
     pub fn observe_end(&mut self, job: &Submission, has_failed: bool) {
         self.observations.running.remove(&job.request.id);
+        self.user(job.stream.user).running.remove(&job.request.id);
         let outcome = &mut self.outcome.streams[job.stream_index];
         if has_failed {
             outcome.failures += 1;
@@ -113,7 +122,8 @@ impl Lab {
         }
 
         let mut jobs = self.users[&user].waiting.values().chain(&self.users[&user].stalled);
-        let has_job = self.scenario.has_key(user, now) && jobs.any(|job| !self.may_be_delayed(job));
+        let has_job =
+            self.scenario.has_key(user, now) && jobs.any(|job| !self.may_be_delayed(job) && !self.is_at_limit(job));
 
         for host in 0..self.scenario.gpu_hosts {
             let is_usable = !self.scenario.is_broken(host, now) && self.is_reachable(self.origin(user), host);
@@ -136,6 +146,28 @@ impl Lab {
         if !self.users[&user].stalled.is_empty() && self.scenario.has_key(user, self.time()) {
             self.report(Check::TrueReason, format!("user {user} has a key, but stalled jobs"));
         }
+    }
+
+    /// Call this after each pass of the user's runner.
+    pub fn check_states(&mut self, user: u32) {
+        let User { dispatcher, waiting, stalled, .. } = &self.users[&user];
+        let is_true = |id: &JobId, state: &WaitState| match state {
+            WaitState::Admitted => waiting.contains_key(id),
+            WaitState::Delayed => waiting.get(id).is_some_and(|job| self.may_be_delayed(job)),
+            WaitState::Held { limit } => waiting.get(id).is_some_and(|job| job.stream.max_running == Some(*limit)),
+            WaitState::Stalled => stalled.iter().any(|job| job.request.id == *id),
+        };
+
+        let states = dispatcher.states();
+        if states.len() != waiting.len() + stalled.len() || !states.iter().all(|(id, state)| is_true(id, state)) {
+            self.report(Check::TrueReason, format!("the jobs of user {user} have the states {states:?}"));
+        }
+    }
+
+    fn is_at_limit(&self, job: &Submission) -> bool {
+        let Some(limit) = job.stream.max_running else { return false };
+        let running = self.users[&job.stream.user].running.values();
+        running.filter(|name| **name == job.stream.program).count() >= limit as usize
     }
 
     fn may_be_delayed(&self, job: &Submission) -> bool {

@@ -204,7 +204,6 @@ fn rerun(lab: &Lab, job: &Submission) -> Option<Rerun> {
 }
 
 fn stall(lab: &mut Lab, job: &Submission) -> GaveUp {
-    lab.dequeue(job);
-    lab.user(job.stream.user).stalled.push(job.clone());
+    lab.stall(job);
     GaveUp
 }

@@ -6,13 +6,18 @@ use super::checks::Check;
 use super::lab::Lab;
 use super::nights::{
     SECOND, assert_caught, assert_nights_pass, assert_seeds_pass, first_waits_of_class, night,
-    random_night_with_retries, run_checked, seeds, sweep,
+    random_night_with_limits, random_night_with_retries, run_checked, seeds, sweep,
 };
 use super::scenario::{HOUR, Length, MINUTE, Policy, Scenario, Stream};
 
 #[test]
 fn random_nights_pass_all_checks() {
     assert_seeds_pass(random_night_with_retries);
+}
+
+#[test]
+fn limited_nights_pass_all_checks() {
+    assert_seeds_pass(random_night_with_limits);
 }
 
 #[test]

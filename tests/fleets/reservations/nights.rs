@@ -90,6 +90,14 @@ pub fn random_night_with_retries(seed: u64) -> Scenario {
     scenario
 }
 
+pub fn random_night_with_limits(seed: u64) -> Scenario {
+    let mut scenario = random_night_with_retries(seed);
+    for stream in &mut scenario.streams {
+        stream.max_running = Some(2 + ((seed + u64::from(stream.user)) % 3) as u32);
+    }
+    Scenario { duration: 10 * DAY, ..scenario }
+}
+
 /// A user's long jobs fill all hosts but one, on which later jobs fail until the user corrects them.
 fn random_corrections(seed: u64) -> Scenario {
     let mut rng = TestRng::new(!seed);
@@ -294,4 +302,12 @@ fn second_attempt_is_caught() {
 #[test]
 fn outdated_reason_is_caught() {
     assert_caught(night_with_rebuild(), Policy::NoCheckResults, &[Check::TrueReason, Check::AllEnd]);
+}
+
+#[test]
+fn exceeded_limit_is_caught() {
+    let limited = Stream { max_running: Some(2), ..sweep(1, MINUTE, 12, 5 * MINUTE) };
+    let missing_keys = vec![(1, 4 * MINUTE..20 * MINUTE)];
+    let scenario = Scenario { missing_keys, ..night(4, 1, vec![limited, sweep(2, 2 * MINUTE, 6, 5 * MINUTE)]) };
+    assert_caught(scenario, Policy::NoCounting, &[Check::WithinLimit]);
 }

@@ -10,6 +10,7 @@ use peermon::model::{NodeId, Timestamp};
 use peermon::scheduler::dispatch::avoidance::Avoidance;
 use peermon::scheduler::dispatch::delays::Obstacle;
 use peermon::scheduler::dispatch::evidence::{Placement, Progress, SimilarJobs, Since};
+use peermon::scheduler::dispatch::limits::RunningCounts;
 use peermon::scheduler::dispatch::logins::LoginRetries;
 use peermon::scheduler::dispatch::queue::{Action, Decision, Dispatcher, Event, LaunchResult, QueuedJob};
 use peermon::scheduler::dispatch::streak::Start;
@@ -30,6 +31,8 @@ pub struct User {
     pub dispatcher: Dispatcher,
     pub waiting: BTreeMap<JobId, Submission>,
     pub stalled: Vec<Submission>,
+    /// The name of each job that has started and not ended.
+    pub running: BTreeMap<JobId, &'static str>,
     /// The failed jobs that have not been repeated.
     pub failed: BTreeMap<JobId, (Submission, Placement)>,
     /// The shapes that the daemon knows.
@@ -69,11 +72,27 @@ impl Lab {
     pub fn enqueue(&mut self, job: Submission) {
         let JobRequest { id, shape, .. } = job.request;
         let group = if self.scenario.policy == Policy::NoGrouping { id.as_u64() } else { job.stream_index as u64 };
-        let submitted_at = Timestamp::ZERO.after(job.submitted);
+        let queued = QueuedJob {
+            id,
+            shape,
+            group,
+            submitted_at: Timestamp::ZERO.after(job.submitted),
+            sequence: job.submitted.as_micros() as u64,
+            name: job.stream.program.to_owned(),
+            max_running: job.stream.max_running,
+            wait_limit: None,
+        };
 
         let user = job.stream.user;
         self.user(user).waiting.insert(id, job);
-        self.tell_runner(user, Event::Submitted(QueuedJob { id, shape, group, submitted_at, wait_limit: None }));
+        self.tell_runner(user, Event::Submitted(queued));
+    }
+
+    pub fn stall(&mut self, job: &Submission) {
+        let user = job.stream.user;
+        self.user(user).waiting.remove(&job.request.id);
+        self.user(user).stalled.push(job.clone());
+        self.tell_runner(user, Event::Stalled(job.request.id));
     }
 
     pub fn dequeue(&mut self, job: &Submission) {
@@ -103,9 +122,24 @@ impl Lab {
             self.dispatch(user, event);
         }
         self.dispatch(user, Event::TimePassed);
+        if self.user(user).dispatcher.has_limited_jobs() {
+            let running = self.count_running_jobs(user);
+            self.dispatch(user, Event::Counted(running));
+        }
         if let Some(turns) = self.register_jobs(user) {
             self.dispatch(user, Event::Turns(turns));
         }
+        self.check_states(user);
+    }
+
+    fn count_running_jobs(&self, user: u32) -> RunningCounts {
+        let mut counts = RunningCounts::new();
+        if self.scenario.policy != Policy::NoCounting {
+            for name in self.users[&user].running.values() {
+                *counts.entry((*name).to_owned()).or_default() += 1;
+            }
+        }
+        counts
     }
 
     /// `peermon jobs`, from a script.
@@ -181,7 +215,7 @@ impl Lab {
 
         let mut changed = Vec::new();
         for (id, job) in waiting {
-            let shape = dispatcher.delayed_shape(*id).unwrap_or(job.request.shape);
+            let shape = dispatcher.shape(*id);
             if registered.insert(*id, shape) != Some(shape) {
                 let age_seconds = (now - job.submitted).as_secs() as u32;
                 changed.push(JobRequest { shape, age_seconds, ..job.request.clone() });

@@ -73,6 +73,8 @@ pub enum Policy {
     NoStopping,
     /// The runner loses the results of checks.
     NoCheckResults,
+    /// The runner finds no running job.
+    NoCounting,
 }
 
 /// Similar jobs of one user.
@@ -90,6 +92,8 @@ pub struct Stream {
     pub correction: Option<(Duration, Correction)>,
     /// `--retries`
     pub retries: u32,
+    /// `--max-running`. The jobs are named after their program.
+    pub max_running: Option<u32>,
     /// This many further jobs are submitted as earlier ones end, as GNU parallel does.
     pub fed_jobs: usize,
     /// From when until when no host finds the program.
@@ -134,6 +138,7 @@ impl Stream {
             program: "train",
             correction: None,
             retries: 0,
+            max_running: None,
             fed_jobs: 0,
             has_typo: false,
             program_missing: None,

@@ -7,17 +7,15 @@
 
 mod next_attempt;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
-
-use serde::{Deserialize, Serialize};
 
 use super::logins::LoginHistory;
 use super::queue::Queue;
 use super::runner_log::RunnerLog;
 use super::submission::SavedDaemonSelector;
-use super::survey_process::SurveyProcess;
+use super::survey::{Subject, SurveyReport};
 use super::{Submission, runner, story};
 use crate::cli::console::Console;
 use crate::jobs::control::Outcome;
@@ -31,11 +29,8 @@ use crate::os::clock;
 use crate::scheduler::dispatch::backoff::Backoff;
 use crate::scheduler::dispatch::retries::{self, AttemptStatus, RetryStep, next_step};
 
-/// Each scan reads the records of all running attempts, and may start a survey, which queries every host.
+/// Each scan reads the records of all running attempts.
 const SCAN_INTERVAL: Duration = Duration::from_secs(2);
-
-/// The pause between the surveys of an attempt is a tenth of its age, up to this.
-const SURVEY_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// Each retry costs several syncs, during which the runner launches nothing.
 const RETRIES_PER_SCAN_MAX: usize = 100;
@@ -64,20 +59,10 @@ pub(super) fn resume(store: &JobStore, queue: &Queue, console: &Console) {
     }
 }
 
-/// What a survey prints.
-#[derive(Default, Serialize, Deserialize)]
-pub(crate) struct SurveyReport {
-    /// The jobs that have ended, and have no process on any of their hosts.
-    pub stopped: BTreeSet<JobId>,
-    /// The jobs whose hosts were asked, and did not confirm an end.
-    pub inconclusive: BTreeSet<JobId>,
-}
-
 pub(super) struct Retries {
     store: JobStore,
     queue: Queue,
     attempts: BTreeMap<JobId, WatchedAttempt>,
-    survey: Option<SurveyProcess>,
     next_scan_at: Timestamp,
     retries_in_scan: usize,
 }
@@ -85,7 +70,7 @@ pub(super) struct Retries {
 /// An attempt that may be running.
 struct WatchedAttempt {
     daemon: SavedDaemonSelector,
-    watched_since: Timestamp,
+    /// When the pause after an inconclusive answer ends.
     next_survey_at: Timestamp,
     inconclusive_count: u32,
     /// When a survey showed that it has stopped.
@@ -98,7 +83,6 @@ impl Retries {
             store: store.clone(),
             queue: Queue::of_host(store, &local_hostname()),
             attempts: BTreeMap::new(),
-            survey: None,
             next_scan_at: clock::now(),
             retries_in_scan: 0,
         }
@@ -106,9 +90,7 @@ impl Retries {
 
     /// Takes the steps that are due. An error for one job does not hold up the others.
     pub fn update(&mut self, is_queued: impl Fn(JobId) -> bool, log: &mut RunnerLog) -> io::Result<()> {
-        let has_report = self.receive_report()?;
-        let is_due = clock::now() >= self.next_scan_at;
-        if !is_due && !has_report {
+        if clock::now() < self.next_scan_at {
             return Ok(());
         }
         self.next_scan_at = clock::now().after(SCAN_INTERVAL);
@@ -133,10 +115,6 @@ impl Retries {
                     self.forget(id);
                 }
             }
-        }
-
-        if is_due && self.survey.is_none() {
-            self.start_due_survey()?;
         }
         Ok(())
     }
@@ -215,7 +193,6 @@ impl Retries {
 
         let attempt = WatchedAttempt {
             daemon: self.saved_submission(id)?.daemon,
-            watched_since: clock::now(),
             next_survey_at: clock::now(),
             inconclusive_count: 0,
             stopped_at: None,
@@ -260,43 +237,18 @@ impl Retries {
             .map_err(|_| io::Error::new(ErrorKind::InvalidData, "its saved environment is missing or damaged"))
     }
 
-    /// Starts a survey if any attempt is due. It covers all attempts that use the same daemon, except those that are
-    /// pausing after an inconclusive answer.
-    fn start_due_survey(&mut self) -> io::Result<()> {
-        let now = clock::now();
-        let due_attempts =
-            self.attempts.iter().filter(|(_, attempt)| attempt.stopped_at.is_none() && attempt.next_survey_at <= now);
-        let Some((&first_id, first)) = due_attempts.min_by_key(|(_, attempt)| attempt.next_survey_at) else {
-            return Ok(());
-        };
-
-        let daemon = first.daemon.clone();
-        let Ok(submission) = self.saved_submission(first_id) else {
-            // The job has probably just succeeded. Otherwise the next scan reports the error.
-            self.attempts.remove(&first_id);
-            return Ok(());
-        };
-
-        let mut ids = Vec::new();
-        for (id, attempt) in &mut self.attempts {
-            if attempt.daemon == daemon && (attempt.inconclusive_count == 0 || attempt.next_survey_at <= now) {
-                attempt.next_survey_at = now.after((now.since(attempt.watched_since) / 10).min(SURVEY_INTERVAL_MAX));
-                ids.push(*id);
-            }
-        }
-
-        self.survey = Some(SurveyProcess::spawn("survey", submission, &ids, &self.queue)?);
-        Ok(())
+    /// The attempts that are not known to have stopped.
+    pub fn survey_subjects(&self) -> impl Iterator<Item = Subject<'_>> {
+        let attempts = self.attempts.iter().filter(|(_, attempt)| attempt.stopped_at.is_none());
+        attempts.map(|(&id, attempt)| Subject {
+            id,
+            daemon: &attempt.daemon,
+            environment_of: id,
+            not_before: attempt.next_survey_at,
+        })
     }
 
-    /// Returns whether a survey has ended.
-    fn receive_report(&mut self) -> io::Result<bool> {
-        let Some(mut survey) = self.survey.take() else { return Ok(false) };
-        let Some(report) = survey.try_finish::<SurveyReport>()? else {
-            self.survey = Some(survey);
-            return Ok(false);
-        };
-
+    pub fn record_survey(&mut self, report: &SurveyReport) {
         for (id, attempt) in &mut self.attempts {
             if report.stopped.contains(id) {
                 attempt.stopped_at.get_or_insert_with(clock::now);
@@ -307,13 +259,16 @@ impl Retries {
                 attempt.next_survey_at = clock::now().after(Backoff::START.pause(attempt.inconclusive_count));
             }
         }
-        Ok(true)
+        if !self.attempts.is_empty() {
+            self.next_scan_at = clock::now();
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::jobs::detached::survey::Survey;
     use crate::jobs::records::EndRecord;
     use crate::jobs::records::tests::sample_record;
 
@@ -327,7 +282,6 @@ mod tests {
         let mut retries = Retries::new(&store);
         let attempt = WatchedAttempt {
             daemon: SavedDaemonSelector::Port("1".to_owned()),
-            watched_since: clock::now(),
             next_survey_at: clock::now(),
             inconclusive_count: 0,
             stopped_at: None,
@@ -336,7 +290,7 @@ mod tests {
         assert!(!retries.has_become_final(record.id));
 
         store.end_before_start(record.id, &EndRecord::now(JobState::Done, Some(0), None)).unwrap();
-        retries.start_due_survey().unwrap();
-        assert!(retries.survey.is_none() && retries.has_become_final(record.id));
+        Survey::new(&store, &retries.queue).start_if_due(retries.survey_subjects().collect()).unwrap();
+        assert!(retries.has_become_final(record.id));
     }
 }

@@ -23,12 +23,32 @@ fn handle(dispatcher: &mut Dispatcher, second: i64, event: Event) -> Vec<(u64, D
     actions.into_iter().map(|action| (action.job.as_u64(), action.decision)).collect()
 }
 
+fn job(number: u64) -> QueuedJob {
+    QueuedJob {
+        id: id(number),
+        shape: 7,
+        group: 9,
+        submitted_at: Timestamp::ZERO,
+        sequence: number,
+        name: "fit".to_owned(),
+        max_running: None,
+        wait_limit: Some(WAIT_LIMIT),
+    }
+}
+
+fn running(count: u32) -> Event {
+    Event::Counted([("fit".to_owned(), count), ("other".to_owned(), 9)].into())
+}
+
+fn states(dispatcher: &Dispatcher) -> Vec<WaitState> {
+    dispatcher.states().values().copied().collect()
+}
+
 /// Three similar jobs, of which 1 and 2 have a launch.
 fn sweep() -> Dispatcher {
     let mut dispatcher = Dispatcher::default();
-    for id in [1, 2, 3].map(id) {
-        let job = QueuedJob { id, shape: 7, group: 9, submitted_at: Timestamp::ZERO, wait_limit: Some(WAIT_LIMIT) };
-        handle(&mut dispatcher, 0, Event::Submitted(job));
+    for number in 1..=3 {
+        handle(&mut dispatcher, 0, Event::Submitted(job(number)));
     }
     assert_eq!(handle(&mut dispatcher, 0, turns(&[1, 2])), [(1, Decision::Launch), (2, Decision::Launch)]);
     dispatcher
@@ -77,4 +97,38 @@ fn wait_limit_ends_jobs_without_launch() {
 
     let timeout = FailReason::TimedOut { limit: WAIT_LIMIT, cause: None };
     assert_eq!(handle(dispatcher, 100, Event::TimePassed), [(3, Decision::Fail(timeout))]);
+}
+
+#[test]
+fn limit_admits_oldest_jobs() {
+    const HELD: WaitState = WaitState::Held { limit: 2 };
+    let dispatcher = &mut Dispatcher::default();
+    for number in [3, 2] {
+        handle(dispatcher, 0, Event::Submitted(QueuedJob { max_running: Some(2), ..job(number) }));
+    }
+    assert_eq!(handle(dispatcher, 0, turns(&[2, 3])), []);
+
+    handle(dispatcher, 0, running(1));
+    assert_eq!(handle(dispatcher, 0, turns(&[2, 3])), [(2, Decision::Launch)]);
+
+    // An older job does not take the place of one that may be starting.
+    handle(dispatcher, 0, Event::Submitted(QueuedJob { max_running: Some(2), ..job(1) }));
+    assert_eq!(handle(dispatcher, 0, running(1)), []);
+    assert_eq!(states(dispatcher), [HELD, WaitState::Admitted, HELD]);
+
+    assert_eq!(handle(dispatcher, 0, running(2)), [(2, Decision::Stop(StopReason::Held))]);
+    assert_eq!(states(dispatcher), [HELD; 3]);
+}
+
+#[test]
+fn end_of_delay_admits_only_delayed_jobs() {
+    const HELD: WaitState = WaitState::Held { limit: 1 };
+    let dispatcher = &mut sweep();
+    handle(dispatcher, 0, Event::Stalled(id(3)));
+    handle(dispatcher, 0, Event::Submitted(QueuedJob { max_running: Some(1), ..job(4) }));
+    handle(dispatcher, 0, Event::LaunchEnded(id(1), LaunchResult::Blocked(obstacle())));
+    assert_eq!(states(dispatcher), [WaitState::Delayed, WaitState::Delayed, WaitState::Stalled, HELD]);
+
+    handle(dispatcher, 2, Event::LaunchEnded(id(1), LaunchResult::Ready));
+    assert_eq!(states(dispatcher), [WaitState::Admitted, WaitState::Admitted, WaitState::Stalled, HELD]);
 }

@@ -1,8 +1,9 @@
-//! Finds out which jobs with `--retries` have really stopped, so that none is retried while it still runs. The user's
-//! queue runs this as `peermon hold survey`.
+//! Finds out for the user's queue which started jobs have ended, as `peermon jobs` would. The queue runs this as
+//! `peermon hold survey`.
 //!
-//! A recorded end is not enough, because processes can outlive their *supervisor*, the peermon process that runs the
-//! job on each host. An ended job has *stopped* if no daemon lists it, and one of these holds:
+//! A job with `--retries` must also have stopped, so that none is retried while it still runs. A recorded end is
+//! not enough, because processes can outlive their *supervisor*, the peermon process that runs the job on each host.
+//! An ended job has *stopped* if no daemon lists it, and one of these holds:
 //!
 //! - It had one host, whose supervisor saw the command end.
 //! - Each of its hosts finds no process of it.
@@ -11,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::session::{ActionReply, JobLocation, JobSession, JobSnapshot};
 use super::state::HostStatus;
-use super::survey::host_status;
+use super::survey::{Job, host_status, survey};
 use crate::cli::args::ClientArgs;
 use crate::cli::console::Console;
 use crate::cli::exit::Failure;
@@ -21,33 +22,50 @@ use crate::jobs::records::{EndRecord, JobProgress, JobRecord, StartRecord, Store
 use crate::model::HostName;
 use crate::model::job::{JobId, JobState};
 
-/// Prints a [`SurveyReport`].
+/// Prints a [`SurveyReport`]. The ends that hosts report are recorded.
 pub(crate) fn run(ids: &[String], client: &ClientArgs, console: &Console) -> Result<(), Failure> {
+    let report = ask_hosts(ids, client, console)?;
+    console.print(&serde_json::to_string(&report).expect("only ids"))
+}
+
+/// Prints only the jobs that have ended, for a runner of 3.1.0 whose program an upgrade has replaced.
+pub(crate) fn print_ended(ids: &[String], client: &ClientArgs, console: &Console) -> Result<(), Failure> {
+    let report = ask_hosts(ids, client, console)?;
+    console.print(&serde_json::to_string(&report.ended).expect("only ids"))
+}
+
+fn ask_hosts(ids: &[String], client: &ClientArgs, console: &Console) -> Result<SurveyReport, Failure> {
     let session = JobSession::open(client, console)?;
     let snapshot = session.snapshot_for_jobs(&ids.iter().flat_map(|id| id.parse()).collect());
+    let jobs = survey(&session, &snapshot, false);
 
+    let mut report = confirm_stops(&session, &snapshot, &jobs);
+    let ended_jobs = jobs.iter().filter(|job| !matches!(job.summary.state, JobState::Waiting | JobState::Running));
+    report.ended = ended_jobs.map(|job| job.summary.id).collect();
+    Ok(report)
+}
+
+fn confirm_stops(session: &JobSession, snapshot: &JobSnapshot, jobs: &[Job]) -> SurveyReport {
     let mut report = SurveyReport::default();
     let mut requests: BTreeMap<JobLocation, Vec<TargetJob>> = BTreeMap::new();
     let listed_ids: BTreeSet<JobId> = snapshot.list.jobs.iter().map(|job| job.id).collect();
-    for StoredJob { record, progress } in &snapshot.stored {
+    let stored_jobs = jobs.iter().filter_map(|job| job.stored.as_ref());
+    for StoredJob { record, progress } in stored_jobs.filter(|job| job.record.attempt().is_some()) {
         let id = record.id;
         match progress {
-            // The *owner*, which should record the end, may have died. If so, the check records an end, and a later
-            // survey decides whether the job has stopped.
-            JobProgress::Started(start) if may_owner_have_ended(&snapshot, id, start) => {
-                let place = snapshot.owner_process_location(record, start);
-                requests.entry(place).or_default().push(TargetJob::started(id, &start.owner));
+            JobProgress::Started(start) if is_supervisor_missing(snapshot, id, start) => {
+                report.inconclusive.insert(id);
             }
             // A job that is still listed has left processes.
             JobProgress::Ended(..) if listed_ids.contains(&id) || snapshot.daemon_error.is_some() => {}
             JobProgress::Ended(Some(start), end) if has_supervisor_seen_end(start, end) => {
                 report.stopped.insert(id);
             }
-            JobProgress::Ended(Some(start), _) if have_hosts_reported(&snapshot, start) => {
+            JobProgress::Ended(Some(start), _) if have_hosts_reported(snapshot, start) => {
                 // This is withdrawn below unless every host answers `Gone`.
                 report.stopped.insert(id);
                 for host in &start.hosts {
-                    let place = locate(&session, &snapshot, record, host);
+                    let place = locate(session, snapshot, record, host);
                     requests.entry(place).or_default().push(TargetJob { id, owner: None, was_waiting: false });
                 }
             }
@@ -55,17 +73,14 @@ pub(crate) fn run(ids: &[String], client: &ClientArgs, console: &Console) -> Res
         }
     }
 
-    // `Gone` means that the host has no process of the job. `Ended` answers a check of the owner. Any other reply
-    // delays the job's next survey.
-    for ActionReply { id, outcome, .. } in session.perform_job_action(Action::Check, requests, &snapshot, false) {
+    // `Gone` means that the host has no process of the job. Any other reply delays the job's next survey.
+    for ActionReply { id, outcome, .. } in session.perform_job_action(Action::Check, requests, snapshot, false) {
         if outcome != Ok(Outcome::Gone) {
             report.stopped.remove(&id);
-        }
-        if !matches!(outcome, Ok(Outcome::Gone | Outcome::Ended(_))) {
             report.inconclusive.insert(id);
         }
     }
-    console.print(&serde_json::to_string(&report).expect("only ids"))
+    report
 }
 
 /// Whether the job had one host, whose supervisor saw the command end. A lost job counts only if its usage was
@@ -74,13 +89,9 @@ fn has_supervisor_seen_end(start: &StartRecord, end: &EndRecord) -> bool {
     start.hosts.len() == 1 && (end.state != JobState::Lost || end.usage.is_some())
 }
 
-/// Whether to check the owner. The owner of a job on several hosts runs on this host. Any other owner is a supervisor,
-/// which is checked only if it is missing from its host's job list.
-fn may_owner_have_ended(snapshot: &JobSnapshot, id: JobId, start: &StartRecord) -> bool {
-    if start.hosts.len() > 1 {
-        return start.owner.is_running() != Some(true);
-    }
-    have_hosts_reported(snapshot, start) && !snapshot.lists_supervisor(id, start)
+/// Whether the job's only host has sent a list of jobs without its supervisor.
+fn is_supervisor_missing(snapshot: &JobSnapshot, id: JobId, start: &StartRecord) -> bool {
+    start.hosts.len() == 1 && have_hosts_reported(snapshot, start) && !snapshot.lists_supervisor(id, start)
 }
 
 fn have_hosts_reported(snapshot: &JobSnapshot, start: &StartRecord) -> bool {
