@@ -4,21 +4,18 @@
 
 use std::env;
 use std::ffi::{OsStr, OsString};
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use super::frames::JobSpec;
 use super::paths;
-use crate::launch::command_line::{CommandLine, has_script_extension, is_interpreter, is_listed, is_shell};
-
-/// Programs whose arguments name another program. Unlike those of a wrapper, their options are unknown.
-const LAUNCHERS: &str = "setsid flock numactl xargs parallel mpirun mpiexec";
+use crate::launch::command_line::{
+    CommandLine, Launcher, find_launcher, has_script_extension, is_interpreter, is_shell,
+};
+use crate::launch::shell_text;
 
 /// Bounds the lookups for a launcher, whose later arguments are usually data.
 const LAUNCHER_WORDS_MAX: usize = 24;
-
-/// Words of a shell that can precede a command.
-const SHELL_KEYWORDS: &str = "command if then else elif while until do ! {";
 
 /// How sure it is that a program's name is looked up in the job's own `PATH`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,7 +76,7 @@ impl<'a> NamedFiles<'a> {
             // A saved script's name follows as `$0`, but its file is not used.
             let is_saved = code.to_string_lossy().contains(super::detached::SCRIPT_TEXT_VAR);
             arguments = arguments.get(if is_saved { 2 } else { 1 }..).unwrap_or_default();
-        } else if is_listed(LAUNCHERS, line.program_file_name())
+        } else if matches!(find_launcher(line.program), Some(Launcher::Mpi | Launcher::General))
             && let Some(start) =
                 arguments.iter().take(LAUNCHER_WORDS_MAX).position(|word| self.is_program(word, directory))
         {
@@ -97,9 +94,7 @@ impl<'a> NamedFiles<'a> {
 
         let mut directory = directory.to_owned();
         for words in split_shell_code(code) {
-            let is_prefix =
-                |word: &&OsString| is_assignment(word) || is_listed(SHELL_KEYWORDS, &word.to_string_lossy());
-            let (prefix, command) = words.split_at(words.iter().take_while(is_prefix).count());
+            let (prefix, command) = shell_text::split_prefix(&words);
             self.add_mentions(prefix, &directory);
             self.add_command(command, &directory, lookup);
 
@@ -132,19 +127,9 @@ impl<'a> NamedFiles<'a> {
     }
 }
 
-/// The words of each command in `code`. A redirection's file counts as an argument.
+/// The words of each command in `code`, with the home directory expanded.
 fn split_shell_code(code: &OsStr) -> Vec<Vec<OsString>> {
-    let code: Vec<u8> = code.as_bytes().iter().map(|byte| if b"<>".contains(byte) { b' ' } else { *byte }).collect();
-    let mut commands = Vec::new();
-    for command in code.split(|byte| b"\n;&|()`".contains(byte)) {
-        // A quote is unclosed if it contained one of the separators.
-        let words = shlex::bytes::split(command)
-            .unwrap_or_else(|| command.split(|byte| b" \t'\"".contains(byte)).map(<[u8]>::to_vec).collect());
-        let words = words.into_iter().filter(|word| !word.is_empty());
-        commands.push(words.map(|word| expand_home(OsString::from_vec(word))).collect::<Vec<_>>());
-    }
-    commands.retain(|words| !words.is_empty());
-    commands
+    shell_text::commands(code).into_iter().map(|words| words.into_iter().map(expand_home).collect()).collect()
 }
 
 fn expand_home(word: OsString) -> OsString {
@@ -155,11 +140,6 @@ fn expand_home(word: OsString) -> OsString {
 
 fn program_in(directory: &Path, name: &OsStr) -> OsString {
     if is_path(name) { directory.join(name).into() } else { name.into() }
-}
-
-/// Whether `word` has a `=` before any `/`. `DIR=/tmp` is an assignment, but `./lr=0.1/run` is a path.
-fn is_assignment(word: &OsStr) -> bool {
-    word.as_bytes().iter().find(|byte| b"=/".contains(byte)) == Some(&b'=')
 }
 
 pub(super) fn is_path(word: &OsStr) -> bool {

@@ -12,4 +12,4 @@ pub(crate) mod mpi;
 pub mod reserve;
 pub mod ssh;
 
-pub(crate) use crate::scheduler::dispatch::command_line;
+pub(crate) use crate::scheduler::dispatch::{command_line, shell_text};

@@ -19,6 +19,7 @@ use nix::unistd::{AccessFlags, access};
 use crate::jobs::frames::JobSpec;
 use crate::jobs::{checksum, paths, program_files};
 use crate::launch::command_line::{CommandLine, is_shell, program_name};
+use crate::launch::shell_text;
 use crate::os::fs::nfs;
 
 pub(crate) const TEXT_VAR: &str = "PEERMON_JOB_SCRIPT";
@@ -103,13 +104,14 @@ fn read_start(path: &Path) -> Option<Vec<u8>> {
 fn find_libraries(code: &str, script: &Path, spec: &JobSpec) -> Vec<PathBuf> {
     let directories = [Some(PathBuf::from(&spec.directory)), script.parent().map(Path::to_owned), env::home_dir()];
     let mut paths = Vec::new();
-    for words in code.lines().filter_map(shlex::split) {
+    for words in shell_text::commands(code) {
         for word in words.iter().skip_while(|word| *word != "source" && *word != ".").skip(1) {
-            let name = match word.rsplit_once(['$', ')', '`', '~']) {
+            let word = word.to_string_lossy();
+            let name = match word.rsplit_once(['$', '~']) {
                 Some((_, rest)) => rest.split_once('/').map_or("", |(_, name)| name),
-                None => word,
+                None => &word,
             };
-            paths.extend(directories.iter().flatten().map(|directory| directory.join(name.trim_end_matches(';'))));
+            paths.extend(directories.iter().flatten().map(|directory| directory.join(name)));
         }
     }
     paths

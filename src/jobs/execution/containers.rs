@@ -7,12 +7,13 @@
 //!
 //! Each `command_line` here is a list of arguments, separated by NUL bytes.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::process::Command;
 
 use super::terminal;
 use crate::launch::command_line::CommandLine;
 use crate::launch::gpu_env::{CONTAINER_VAR_PREFIXES, VENDOR_SELECTOR_VARS, is_gpu_selector};
+use crate::launch::shell_text;
 
 /// Set in a job whose command line has caused the warning, so that the holder does not repeat it.
 pub(super) const WARNED_VAR: &str = "PEERMON_JOB_CONTAINER_WARNED";
@@ -76,9 +77,15 @@ fn is_one_apptainer_command(arguments: &[String]) -> bool {
 
     match line.shell_code() {
         Some(code) if code.contains([';', '&', '|', '\n']) => false,
-        Some(code) => is_one_apptainer_command(&code.split_whitespace().map(str::to_owned).collect::<Vec<_>>()),
+        Some(code) => {
+            shell_text::commands(code).last().is_some_and(|words| is_one_apptainer_command(&to_strings(words)))
+        }
         None => matches!(line.program_file_name(), "apptainer" | "singularity"),
     }
+}
+
+fn to_strings(words: &[OsString]) -> Vec<String> {
+    words.iter().map(|word| word.to_string_lossy().into_owned()).collect()
 }
 
 pub(super) fn is_engine(program: &str) -> bool {
@@ -111,8 +118,8 @@ pub(super) fn check_command_line(command_line: &str, selector: &str, gpus: &str)
 /// Returns the engine and the remedy, if a container gets neither the selector nor a list of only reserved devices. For
 /// example, `docker run --gpus all IMAGE` is reported, unless it also has `-e CUDA_VISIBLE_DEVICES`.
 fn find_mistake(command_line: &str, selector: &str, gpus: &str) -> Option<(String, String)> {
-    let unquoted = command_line.replace(['"', '\'', '\\'], "");
-    let words: Vec<&str> = unquoted.split([' ', '\t', '\n', '\0', ';', '(']).filter(|word| !word.is_empty()).collect();
+    let words = shell_text::words(&command_line.replace('\0', " "));
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let (position, (engine, subcommand)) =
         (0..words.len()).find_map(|position| Some((position, parse_container_start(&words[position..])?)))?;
     if passes_selector(&words[position..], selector, gpus)
@@ -133,8 +140,7 @@ fn find_mistake(command_line: &str, selector: &str, gpus: &str) -> Option<(Strin
 
 /// The engine and its subcommand, if `words` begin like `docker run`. Compose does not count, because its file may be right.
 fn parse_container_start<'a>(words: &[&'a str]) -> Option<(&'a str, &'a str)> {
-    let engine =
-        words.first()?.rsplit(['/', ';', '(']).next().filter(|name| is_engine(name) && *name != "docker-compose")?;
+    let engine = words.first()?.rsplit('/').next().filter(|name| is_engine(name) && *name != "docker-compose")?;
     let subcommands: &[&str] = if engine == "enroot" { &["start"] } else { &["run", "exec"] };
 
     // Before the subcommand, only options, their values and `container` may appear, as in
@@ -162,8 +168,9 @@ fn engine_options(command_line: &str) -> Vec<String> {
             options.extend(words_before_image(arguments));
         } else if word.contains(' ') {
             // The argument can be the whole command of `sh -c`.
-            let script = shlex::split(word).unwrap_or_else(|| word.split_whitespace().map(str::to_owned).collect());
-            options.extend(engine_options(&script.join("\0")));
+            for words in shell_text::commands(word).iter().filter(|words| words[..] != [*word]) {
+                options.extend(engine_options(&to_strings(words).join("\0")));
+            }
         }
     }
     options
@@ -174,19 +181,14 @@ fn words_before_image<'a>(arguments: impl Iterator<Item = &'a str>) -> Vec<Strin
     let mut words: Vec<String> = Vec::new();
     for argument in arguments {
         let word = argument.replace(['"', '\'', '\\'], "");
-        match words.last_mut() {
-            Some(previous) if has_open_substitution(previous) => previous.push_str(&word),
+        match words.last() {
             Some(previous) if takes_value(previous) => words.push(word),
             // The shell may expand a word to further options.
-            _ if word.starts_with(['-', '$', '`']) => words.push(word),
+            _ if word.starts_with(['-', '$']) => words.push(word),
             _ => break,
         }
     }
     words
-}
-
-fn has_open_substitution(word: &str) -> bool {
-    word.matches("$(").count() > word.matches(')').count() || word.matches('`').count() % 2 == 1
 }
 
 fn takes_value(word: &str) -> bool {

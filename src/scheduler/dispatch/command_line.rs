@@ -19,6 +19,22 @@ const WRAPPERS: [(&str, &str, usize); 9] = [
     ("timeout", "-k --kill-after -s --signal", 1),
 ];
 
+/// A program whose arguments name another one. Unlike those of a wrapper, its options are unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Launcher {
+    Mpi,
+    /// It takes a Python script, or a module after `-m`.
+    Python,
+    General,
+}
+
+/// The launchers' names, without version numbers.
+const LAUNCHERS: [(&str, Launcher); 3] = [
+    ("mpirun mpiexec mpirun.openmpi mpiexec.openmpi mpirun.mpich mpiexec.mpich mpiexec.hydra", Launcher::Mpi),
+    ("python uv torchrun accelerate deepspeed", Launcher::Python),
+    ("setsid flock numactl xargs parallel", Launcher::General),
+];
+
 const SHELLS: &str = "sh bash dash zsh ksh csh tcsh fish";
 
 /// Each interpreter's names without version numbers, its options that take a value, and those that replace the script.
@@ -178,6 +194,11 @@ fn find_wrapper(word: &OsStr) -> Option<&'static (&'static str, &'static str, us
 
 fn find_interpreter(word: &OsStr) -> Option<&'static (&'static str, &'static str, &'static str)> {
     INTERPRETERS.iter().find(|(names, ..)| is_listed(names, program_name(word)))
+}
+
+pub(crate) fn find_launcher(word: impl AsRef<OsStr>) -> Option<Launcher> {
+    let (_, launcher) = LAUNCHERS.iter().find(|(names, _)| is_listed(names, program_name(word.as_ref())))?;
+    Some(*launcher)
 }
 
 pub(crate) fn is_shell(word: impl AsRef<OsStr>) -> bool {

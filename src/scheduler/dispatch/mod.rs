@@ -18,6 +18,7 @@ pub mod logins;
 pub mod offer;
 pub mod queue;
 pub mod retries;
+pub(crate) mod shell_text;
 pub mod similarity;
 mod slots;
 pub mod start_policy;

@@ -1,9 +1,7 @@
 //! Decides which jobs run the same program, so that the result of one says something about another.
 
-use super::command_line::{CommandLine, has_script_extension, program_name};
-
-/// The programs whose `-m` names a Python module.
-const PYTHON_LAUNCHERS: [&str; 5] = ["python", "uv", "torchrun", "accelerate", "deepspeed"];
+use super::command_line::{CommandLine, Launcher, find_launcher, has_script_extension};
+use super::shell_text;
 
 /// A text that is equal for similar commands: the name of the Python module, script or program. Directories and digits
 /// do not count, because a series of jobs may have a generated script each. For example,
@@ -12,12 +10,12 @@ const PYTHON_LAUNCHERS: [&str; 5] = ["python", "uv", "torchrun", "accelerate", "
 pub fn program(command: &[String]) -> String {
     // Split the arguments into words, because the argument of `sh -c` is a command line too. Words with `=`, such as
     // `--lr=0.1` or `SEED=3`, are dropped.
-    let words = command.iter().flat_map(|argument| argument.split([' ', '\t', '\n', ';', '&', '|', '\'', '"']));
-    let words: Vec<String> = words.filter(|word| !word.is_empty() && !word.contains('=')).map(str::to_owned).collect();
+    let mut words = shell_text::words(&command.join(" "));
+    words.retain(|word| !word.contains('='));
 
     // Skip everything before the first Python launcher, if there is one: `sh -c 'cd run7 && python -m lab.train'` gives
     // `lab.train`. A `-m` after the script is the script's own option, so `python fit.py -m fast` gives `fit.py`.
-    let python = words.iter().position(|word| PYTHON_LAUNCHERS.contains(&program_name(word.as_ref())));
+    let python = words.iter().position(|word| find_launcher(word) == Some(Launcher::Python));
     let words = &words[python.unwrap_or(0)..];
     let script = words.iter().position(has_script_extension);
     let module = python.and_then(|_| find_module(&words[..script.unwrap_or(words.len())]));

@@ -486,7 +486,9 @@ fn violations(file: &SourceFile) -> Vec<String> {
         }
     }
     if *kind == Kind::Pure {
-        let impure = file.paths.iter().filter(|path| IMPURE_PATHS.iter().any(|impure| is_within(path, impure)));
+        // That one module only converts between strings and bytes.
+        let paths = file.paths.iter().filter(|path| !is_within(path, "std::os::unix::ffi"));
+        let impure = paths.filter(|path| IMPURE_PATHS.iter().any(|impure| is_within(path, impure)));
         found.extend(impure.map(|path| format!("{name} uses {path}")));
         let exemptions = file.allowed_lints.iter().filter(|lint| lint.starts_with(PURITY_LINTS));
         found.extend(exemptions.map(|lint| format!("{name} allows {lint}")));

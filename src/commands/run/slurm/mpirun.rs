@@ -1,11 +1,13 @@
 //! Finds a job's `mpirun` calls. Without `--mpi`, they know neither the job's hosts nor its number of processes (*ranks*).
 
+use std::ffi::OsString;
+
 use crate::cli::exit::{Exit, Failure};
 use crate::commands::run::args::RunArgs;
+use crate::commands::run::to_strings;
 use crate::config::values::Count;
-use crate::launch::command_line::{CommandLine, is_listed};
-
-const LAUNCHERS: &str = "mpirun mpiexec mpirun.openmpi mpiexec.openmpi mpirun.mpich mpiexec.mpich mpiexec.hydra";
+use crate::launch::command_line::{CommandLine, Launcher, find_launcher};
+use crate::launch::shell_text;
 
 /// The options that determine the number of ranks, or start none.
 const COUNT_OPTIONS: &str = "np n c N H f host hosts hostfile machinefile rankfile rf app ppn pernode npernode npersocket \
@@ -15,7 +17,7 @@ const COUNT_OPTIONS: &str = "np n c N H f host hosts hostfile machinefile rankfi
 pub(crate) fn reject_copies(args: &RunArgs) -> Result<(), Failure> {
     let program = CommandLine::parse(&args.job.command).map_or("", |line| line.program_file_name());
     match args.num {
-        Some(Count(hosts @ 2..)) if !args.mpi && is_listed(LAUNCHERS, program) => {
+        Some(Count(hosts @ 2..)) if !args.mpi && find_launcher(program) == Some(Launcher::Mpi) => {
             let message = format!("-n {hosts} would start {program} on each host, as {hosts} separate MPI jobs");
             Err(Failure::new(Exit::Usage, message, "add --mpi for one job on all hosts"))
         }
@@ -24,16 +26,16 @@ pub(crate) fn reject_copies(args: &RunArgs) -> Result<(), Failure> {
 }
 
 /// The arguments of each call in `command` and in the text of its script.
-pub(super) fn find_calls(command: &[String], script: &str) -> Vec<Vec<String>> {
-    let script = script.replace("\\\n", " ");
-    let lines = script.lines().filter(|line| line.contains("mpi")).filter_map(shlex::split);
-    lines.chain([command.to_vec()]).filter_map(|words| launcher_arguments(&words)).collect()
+pub(super) fn find_calls(command: &[OsString], script: &str) -> Vec<Vec<String>> {
+    let mut commands = shell_text::commands(script);
+    commands.push(command.to_vec());
+    commands.iter().filter_map(|words| launcher_arguments(words)).collect()
 }
 
-fn launcher_arguments(words: &[String]) -> Option<Vec<String>> {
-    let assignment_count = words.iter().take_while(|word| word.contains('=')).count();
-    let line = CommandLine::parse(&words[assignment_count..])?;
-    is_listed(LAUNCHERS, line.program_file_name()).then(|| line.operands.to_vec())
+fn launcher_arguments(words: &[OsString]) -> Option<Vec<String>> {
+    let (_, command) = shell_text::split_prefix(words);
+    let line = CommandLine::parse(command)?;
+    (find_launcher(line.program) == Some(Launcher::Mpi)).then(|| to_strings(line.operands))
 }
 
 pub(super) fn lacks_rank_count(arguments: &[String]) -> bool {

@@ -12,10 +12,11 @@ use super::options::{self, Equivalent, Request};
 use crate::cli::exit::{Exit, Failure};
 use crate::commands::run::args::RunArgs;
 use crate::commands::run::script::Script;
+use crate::commands::run::to_strings;
 use crate::config::export::Export;
 use crate::jobs::caller::environment::EnvInheritance;
 use crate::jobs::caller::plan::JobPlan;
-use crate::launch::command_line::is_listed;
+use crate::launch::shell_text;
 use crate::os::shell;
 
 const BATCH_VAR_PREFIXES: [&str; 3] = ["SLURM_", "SLURMD_", "PBS_"];
@@ -46,7 +47,7 @@ impl<'a> Needs<'a> {
         }
         let mut variables = find_expanded_variables(&code);
         variables.retain(|name| !is_given(name));
-        let has_srun = code.iter().any(|line| split_words(line).any(|word| word == "srun" || word.ends_with("/srun")));
+        let has_srun = code.iter().flat_map(|line| shell_text::words(line)).any(|word| is_srun(&word));
 
         let array = ARRAY_OPTIONS.iter().find_map(|(names, variable)| {
             Some((requests.iter().rfind(|request| request.is_one_of(names))?, *variable))
@@ -117,12 +118,17 @@ fn job_variable_names(args: &RunArgs, plan: &JobPlan) -> BTreeSet<OsString> {
 
 /// Whether `line` has a test such as `[ -n "$SLURM_JOB_ID" ]`. The script is then written to run anywhere.
 fn tests_batch_variable(line: &str) -> bool {
-    line.split([';', '&', '|', '(']).any(|command| {
-        let words: Vec<&str> =
-            split_words(command).filter(|word| !is_listed("! if elif while until then else", word)).collect();
+    shell_text::commands(line).iter().any(|words| {
+        let words = to_strings(shell_text::split_prefix(words).1);
+        let words: Vec<&str> = words.iter().map(String::as_str).filter(|word| *word != "!").collect();
         matches!(words[..], ["[" | "[[" | "test", "-n" | "-z" | "-v", operand, ..]
             if is_batch_variable(operand.trim_start_matches(['$', '{'])))
     })
+}
+
+/// Whether `word` is the program, or an assignment of it.
+fn is_srun(word: &str) -> bool {
+    word.rsplit(['/', '=']).next() == Some("srun")
 }
 
 /// The batch variables that the lines of `code` expand without a default, and do not assign.
@@ -149,7 +155,7 @@ fn find_expanded_variables<'a>(code: &[&'a str]) -> BTreeSet<&'a str> {
 
 /// Whether the assigned `value` is only the variable itself, as in `A="$A"`.
 fn is_copy_of(name: &str, value: &str) -> bool {
-    split_words(value).next().is_some_and(|word| word.trim_matches(['$', '{', '}']) == name)
+    shell_text::words(value).first().is_some_and(|word| word.trim_matches(['$', '{', '}']) == name)
 }
 
 /// Each name of a batch variable in `line`, between the text before and after it.
@@ -167,10 +173,6 @@ fn batch_variables(line: &str) -> impl Iterator<Item = (&str, &str, &str)> {
 
 fn is_batch_variable(name: &str) -> bool {
     BATCH_VAR_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
-}
-
-fn split_words(line: &str) -> impl Iterator<Item = &str> {
-    line.split(|char: char| char.is_whitespace() || ";&|()`\"'=".contains(char)).filter(|word| !word.is_empty())
 }
 
 #[cfg(test)]

@@ -7,7 +7,6 @@ use crate::cli::console::Console;
 use crate::cli::exit::Failure;
 use crate::commands::run::args::{JobArgs, RunArgs};
 use crate::commands::run::script::Script;
-use crate::commands::run::to_strings;
 use crate::config::values::Count;
 use crate::jobs::caller::advice;
 use crate::jobs::caller::plan::JobPlan;
@@ -65,7 +64,7 @@ impl Advice {
 /// Warns about all that the job expects from a batch system, and fails as [`check_needs`] does.
 pub(crate) fn advise(script: Option<&Script>, args: &RunArgs, plan: &JobPlan) -> Result<(), Failure> {
     let text = script.map_or("", |script| &script.text);
-    let mpirun_calls = mpirun::find_calls(&to_strings(&args.job.command), text);
+    let mpirun_calls = mpirun::find_calls(&args.job.command, text);
 
     if let (Some(script), Some(directive)) = (script, first_directive(text)) {
         let (requests, notes) = read_directives(text);
