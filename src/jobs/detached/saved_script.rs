@@ -77,15 +77,18 @@ fn replace_own_path(text: &[u8]) -> Vec<u8> {
     result
 }
 
-/// Whether `BASH_SOURCE` may be text for another script, which must not be replaced. That is assumed inside single quotes,
-/// and anywhere after a quoted here-document.
+/// Whether `BASH_SOURCE` may be text for another script, which must not be replaced. That is assumed after an open
+/// apostrophe on its own line, and anywhere after a quoted here-document.
 fn may_quote_own_path(script: &str) -> bool {
     let code: String = script.split_inclusive('\n').filter(|line| !line.trim_start().starts_with('#')).collect();
     let Some((before_last, _)) = code.rsplit_once("BASH_SOURCE") else { return false };
 
-    let opens_quote = |text: &str| text.matches('\'').count() % 2 == 1;
     let is_quoted_delimiter = |text: &str| text.trim_start_matches(['-', ' ']).starts_with(['\'', '"', '\\']);
-    before_last.split("BASH_SOURCE").any(opens_quote) || before_last.split("<<").skip(1).any(is_quoted_delimiter)
+    code.lines().any(has_own_path_in_apostrophes) || before_last.split("<<").skip(1).any(is_quoted_delimiter)
+}
+
+fn has_own_path_in_apostrophes(line: &str) -> bool {
+    line.match_indices("BASH_SOURCE").any(|(index, _)| line[..index].matches('\'').count() % 2 == 1)
 }
 
 /// Reads a regular file, up to one byte more than can be saved.

@@ -123,6 +123,24 @@ END
 }
 
 #[test]
+fn apostrophe_on_another_line_is_harmless() {
+    let cluster = Cluster::start(&[1]);
+    let script = format!(
+        r#"{OCCUPY}
+        for value in 1 2 3; do
+            cat >job.sh <<END
+set -e  # don't go on
+cd "\$(dirname "\${{BASH_SOURCE[0]}}")"  # it's here
+echo $value
+END
+            submit --gpu 1 --name fit --log out.$value bash job.sh >id
+        done
+        touch go; peermon wait fit; cat out.*"#
+    );
+    assert_eq!(bash(&cluster, &script).stdout, "1\n2\n3\n");
+}
+
+#[test]
 fn quoted_bash_source_is_left_alone() {
     let cluster = Cluster::start(&[0]);
     let script = r#"
