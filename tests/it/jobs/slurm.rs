@@ -182,6 +182,18 @@ fn guarded_batch_variable_is_accepted() {
 }
 
 #[test]
+fn test_excuses_only_its_variable() {
+    let cluster = Cluster::start(&[0]);
+    let guard = "#SBATCH -t 5\nif [ -n \"$SLURM_CPUS_PER_TASK\" ]; then echo $SLURM_CPUS_PER_TASK; fi";
+    assert_eq!(advice(&cluster, &format!("{guard}\necho ran\n"), "bash job.sh").stdout, "ran\n");
+
+    bash(&cluster, "mkdir scratch");
+    let outcome = advice(&cluster, &format!("{guard}\nrm -rf scratch/$SLURM_JOB_ID\n"), "bash job.sh");
+    assert_mentions(&outcome, "uses $SLURM_JOB_ID, which");
+    assert!(cluster.directory.path().join("scratch").exists());
+}
+
+#[test]
 fn mention_of_batch_variable_is_no_guard() {
     let cluster = Cluster::start(&[0]);
     for line in [

@@ -16,10 +16,14 @@ use crate::commands::run::to_strings;
 use crate::config::export::Export;
 use crate::jobs::caller::environment::EnvInheritance;
 use crate::jobs::caller::plan::JobPlan;
+use crate::launch::command_line::is_listed;
 use crate::launch::shell_text;
 use crate::os::shell;
 
 const BATCH_VAR_PREFIXES: [&str; 3] = ["SLURM_", "SLURMD_", "PBS_"];
+
+/// A script that tests one of these is written to run anywhere.
+pub(super) const JOB_ID_VARS: &str = "SLURM_JOB_ID SLURM_JOBID PBS_JOBID";
 
 /// Each option that requests an array, and the variable in which a task gets its index.
 const ARRAY_OPTIONS: [(&str, &str); 3] =
@@ -41,11 +45,8 @@ impl<'a> Needs<'a> {
         let given_names = job_variable_names(args, plan);
         let is_given = |name: &str| given_names.contains(OsStr::new(name));
 
-        let mut code: Vec<&str> = script.text.lines().map(str::trim).filter(|line| !line.starts_with('#')).collect();
-        if !script.is_shell_script() || code.iter().any(|line| tests_batch_variable(line)) {
-            code.clear();
-        }
-        let mut variables = find_expanded_variables(&code);
+        let code = if script.is_shell_script() { code_for_batch_system(&script.text) } else { Vec::new() };
+        let mut variables = find_needed_variables(&code);
         variables.retain(|name| !is_given(name));
         let has_srun = code.iter().flat_map(|line| shell_text::words(line)).any(|word| is_srun(&word));
 
@@ -116,14 +117,24 @@ fn job_variable_names(args: &RunArgs, plan: &JobPlan) -> BTreeSet<OsString> {
     plan.context.variables(inheritance, 0).into_iter().map(|(name, _)| name).collect()
 }
 
-/// Whether `line` has a test such as `[ -n "$SLURM_JOB_ID" ]`. The script is then written to run anywhere.
-fn tests_batch_variable(line: &str) -> bool {
-    shell_text::commands(line).iter().any(|words| {
-        let words = to_strings(shell_text::split_prefix(words).1);
+/// The lines of `script` that are no comments, or none if the script is written to run anywhere.
+fn code_for_batch_system(script: &str) -> Vec<&str> {
+    let code: Vec<&str> = script.lines().map(str::trim).filter(|line| !line.starts_with('#')).collect();
+    let tests_job_id = find_tested_variables(&code).iter().any(|name| is_listed(JOB_ID_VARS, name));
+    if tests_job_id { Vec::new() } else { code }
+}
+
+/// The batch variables in tests such as `[ -n "$SLURM_JOB_ID" ]`.
+fn find_tested_variables(code: &[&str]) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for words in code.iter().flat_map(shell_text::commands) {
+        let words = to_strings(shell_text::split_prefix(&words).1);
         let words: Vec<&str> = words.iter().map(String::as_str).filter(|word| *word != "!").collect();
-        matches!(words[..], ["[" | "[[" | "test", "-n" | "-z" | "-v", operand, ..]
-            if is_batch_variable(operand.trim_start_matches(['$', '{'])))
-    })
+        if let ["[" | "[[" | "test", "-n" | "-z" | "-v", operand, ..] = words[..] {
+            names.extend(batch_variables(operand).next().map(|(_, name, _)| name.to_owned()));
+        }
+    }
+    names
 }
 
 /// Whether `word` is the program, or an assignment of it.
@@ -131,8 +142,8 @@ fn is_srun(word: &str) -> bool {
     word.rsplit(['/', '=']).next() == Some("srun")
 }
 
-/// The batch variables that the lines of `code` expand without a default, and do not assign.
-fn find_expanded_variables<'a>(code: &[&'a str]) -> BTreeSet<&'a str> {
+/// The batch variables that the lines of `code` expand without a default, and neither assign nor test.
+fn find_needed_variables<'a>(code: &[&'a str]) -> BTreeSet<&'a str> {
     let mut expanded = BTreeSet::new();
     let mut assigned = BTreeSet::new();
     for line in code {
@@ -150,7 +161,10 @@ fn find_expanded_variables<'a>(code: &[&'a str]) -> BTreeSet<&'a str> {
             }
         }
     }
-    &expanded - &assigned
+
+    let tested = find_tested_variables(code);
+    expanded.retain(|name| !assigned.contains(name) && !tested.contains(*name));
+    expanded
 }
 
 /// Whether the assigned `value` is only the variable itself, as in `A="$A"`.
@@ -180,11 +194,7 @@ mod tests {
     use super::*;
 
     fn needed(script: &str) -> Vec<&str> {
-        let code: Vec<&str> = script.lines().collect();
-        if code.iter().any(|line| tests_batch_variable(line)) {
-            return Vec::new();
-        }
-        find_expanded_variables(&code).into_iter().collect()
+        find_needed_variables(&code_for_batch_system(script)).into_iter().collect()
     }
 
     #[test]
@@ -201,6 +211,7 @@ mod tests {
             "export SLURM_A=\"${SLURM_A}\"\nrm -rf scratch/$SLURM_A",
             "fit --mode test -n $SLURM_A",
             "suffix=${SLURM_B:+x}\ncd $SLURM_A",
+            "if [ -n \"$SLURM_B\" ]; then echo $SLURM_B; fi\ncd $SLURM_A",
         ] {
             assert_eq!(needed(script), ["SLURM_A"], "{script}");
         }
@@ -209,11 +220,11 @@ mod tests {
     #[test]
     fn guarded_expansions_are_not_needed() {
         for script in [
-            "if [ -n \"$SLURM_B\" ]; then\ncd $SLURM_A\nfi",
-            "[ ! -z \"$SLURM_B\" ] && cd $SLURM_A",
+            "if [ -n \"$SLURM_JOB_ID\" ]; then\ncd $SLURM_A\nfi",
+            "[ ! -z \"$SLURM_JOBID\" ] && cd $SLURM_A",
             "[[ -z ${PBS_JOBID-} ]] || cd $PBS_O_WORKDIR",
             "[[ -v SLURM_A ]] && cd $SLURM_A",
-            "(test -n \"$SLURM_B\") && cd $SLURM_A",
+            "(test -n \"$SLURM_A\") && cd $SLURM_A",
             "SLURM_A=${SLURM_A:-1}\ncd $SLURM_A",
             ": ${SLURM_A:=1}\necho $SLURM_A ${SLURM_B-2} ${SLURM_C:?}",
             "export SLURM_A=$1; echo $SLURM_A",

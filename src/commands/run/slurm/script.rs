@@ -1,6 +1,6 @@
 //! Warns about a script whose `#SBATCH` or `#PBS` lines have no effect, and prints the equivalent command.
 
-use super::needs::Needs;
+use super::needs::{JOB_ID_VARS, Needs};
 use super::options::{self, Equivalent, Request, Tasks};
 use super::{is_valid, mpirun, run_arguments};
 use crate::cli::console::Console;
@@ -16,7 +16,7 @@ const DIRECTIVES: [&str; 2] = ["#SBATCH", "#PBS"];
 
 /// Variables, and what a job can use instead.
 const VARIABLES: [(&str, &str); 6] = [
-    ("SLURM_JOB_ID SLURM_JOBID PBS_JOBID", "$PEERMON_JOB_ID"),
+    (JOB_ID_VARS, "$PEERMON_JOB_ID"),
     ("SLURM_SUBMIT_DIR PBS_O_WORKDIR", "$PWD"),
     ("SLURM_CPUS_PER_TASK SLURM_CPUS_ON_NODE", "$PEERMON_CPUS"),
     ("SLURM_ARRAY_TASK_ID PBS_ARRAYID PBS_ARRAY_INDEX", "an argument or --env"),
