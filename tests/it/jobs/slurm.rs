@@ -269,6 +269,21 @@ fn srun_is_refused() {
 }
 
 #[test]
+fn srun_with_several_tasks_gets_no_line() {
+    let cluster = Cluster::start(&[0]);
+    let header = "#SBATCH --nodes=2 --ntasks-per-node=2\nexit";
+    let outcome = advice(&cluster, &format!("{header}\nsrun solver\n"), "bash job.sh");
+    let (warning, hint) = outcome.stderr.split_once("hint: ").unwrap();
+    assert!(!warning.contains("submit it as"), "{outcome:?}");
+    assert!(["mpirun", "--mpi", "docs/slurm.md"].iter().all(|text| hint.contains(text)), "{outcome:?}");
+
+    for (line, options) in [("mpirun solver", "--cpus 2 --mpi"), ("torchrun train.py", "-n 2 --cpus 2")] {
+        let outcome = advice(&cluster, &format!("{header}\n{line}\n"), "bash job.sh");
+        assert!(suggested_command(&outcome).contains(options), "{outcome:?}");
+    }
+}
+
+#[test]
 fn zero_gpus_reserve_none() {
     let cluster = Cluster::start(&[0]);
     let script = r#"

@@ -8,7 +8,7 @@ use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::path::Path;
 
-use super::options::{self, Equivalent, Request};
+use super::options::{self, Equivalent, Request, Tasks};
 use crate::cli::exit::{Exit, Failure};
 use crate::commands::run::args::RunArgs;
 use crate::commands::run::script::Script;
@@ -32,11 +32,18 @@ const ARRAY_OPTIONS: [(&str, &str); 3] =
 /// What the script needs and the job lacks.
 pub(super) struct Needs<'a> {
     pub variables: BTreeSet<&'a str>,
-    pub has_srun: bool,
+    pub srun: Option<Srun>,
     /// The directive, and the variable for the index.
     array: Option<(&'a Request, &'static str)>,
     directory: Option<&'a Request>,
     gpus: Option<&'a Request>,
+}
+
+/// What a script's `srun` starts.
+#[derive(Clone, Copy)]
+pub(super) enum Srun {
+    OneTask,
+    SeveralTasks(Tasks),
 }
 
 impl<'a> Needs<'a> {
@@ -49,6 +56,10 @@ impl<'a> Needs<'a> {
         let mut variables = find_needed_variables(&code);
         variables.retain(|name| !is_given(name));
         let has_srun = code.iter().flat_map(|line| shell_text::words(line)).any(|word| is_srun(&word));
+        let srun = match Tasks::requested_by(requests) {
+            Some(tasks) if tasks.total > 1 => Srun::SeveralTasks(tasks),
+            Some(_) | None => Srun::OneTask,
+        };
 
         let array = ARRAY_OPTIONS.iter().find_map(|(names, variable)| {
             Some((requests.iter().rfind(|request| request.is_one_of(names))?, *variable))
@@ -65,7 +76,7 @@ impl<'a> Needs<'a> {
 
         Self {
             variables,
-            has_srun,
+            srun: has_srun.then_some(srun),
             array: if has_index { None } else { array },
             directory: if args.job.chdir.is_some() { None } else { directory },
             gpus: if has_gpu_option { None } else { gpus },
@@ -79,9 +90,14 @@ impl<'a> Needs<'a> {
         if self.variables.iter().any(|name| self.array.is_none_or(|(_, index)| index != *name)) {
             steps.push("change the script, or give each variable a value with --env NAME=VALUE".to_owned());
         }
-        if self.has_srun {
+        if let Some(srun) = self.srun {
             missing.push("srun".to_owned());
-            steps.push("start the script's programs without srun".to_owned());
+            steps.push(match srun {
+                Srun::OneTask => "start the script's programs without srun".to_owned(),
+                Srun::SeveralTasks(_) => {
+                    "replace srun with mpirun and add --mpi, as 'Several tasks' in docs/slurm.md describes".to_owned()
+                }
+            });
         }
         if let Some((request, index)) = self.array {
             missing.push(request.to_string());

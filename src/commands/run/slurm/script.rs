@@ -1,6 +1,6 @@
 //! Warns about a script whose `#SBATCH` or `#PBS` lines have no effect, and prints the equivalent command.
 
-use super::needs::{JOB_ID_VARS, Needs};
+use super::needs::{JOB_ID_VARS, Needs, Srun};
 use super::options::{self, Equivalent, Request, Tasks};
 use super::{is_valid, mpirun, run_arguments};
 use crate::cli::console::Console;
@@ -139,8 +139,14 @@ fn add_advice(
         let replacement = variable_replacement(name, tasks).map_or_else(String::new, |text| format!(": use {text}"));
         advice.notes.push(format!("${name} is not set{replacement}"));
     }
-    if needs.has_srun {
-        advice.notes.push(format!("srun has no equivalent: {}", srun_replacement(tasks)));
+    match needs.srun {
+        None => {}
+        Some(Srun::OneTask) => advice.notes.push("srun has no equivalent: start the program directly".to_owned()),
+        Some(Srun::SeveralTasks(tasks)) => {
+            advice.notes.push(format!("srun has no equivalent: for MPI, add --mpi and use {}", tasks.mpirun_command()));
+            // Print no line to paste, because its options would turn the tasks into separate runs.
+            advice.additions.clear();
+        }
     }
     // With spare slots, `-np` alone would put all ranks on the first hosts.
     let places_ranks = mpirun_calls.iter().flatten().any(|word| word == "-N" || word == "-ppn");
@@ -199,13 +205,6 @@ fn read_directives(text: &str) -> (Vec<Request>, Vec<String>) {
         }
     }
     (requests, notes)
-}
-
-fn srun_replacement(tasks: Option<Tasks>) -> String {
-    match tasks {
-        None | Some(Tasks { total: 1, .. }) => "start the program directly".to_owned(),
-        Some(tasks) => format!("for MPI, add --mpi and use {}", tasks.mpirun_command()),
-    }
 }
 
 fn variable_replacement(variable: &str, tasks: Option<Tasks>) -> Option<String> {
