@@ -85,10 +85,10 @@ impl JobListBuilder {
         let mut jobs: Vec<(UserKey, JobSummary)> =
             self.job_owners.iter().copied().zip(self.list.jobs.drain(..)).collect();
         self.list.hides_names = jobs.iter().any(|(user, job)| user.is_some() && job.user.is_none());
-        // Put running jobs first, and each part oldest first, which also orders each user's queue below. Among equal
-        // ages, a job that waits behind earlier jobs goes last, and the others keep their host's order.
-        jobs.sort_by_key(|(_, job)| {
-            (job.state != JobState::Running, Reverse(job.age_seconds), job.reason == Some(WaitReason::EarlierJobs))
+        // Put running jobs first, and each part oldest first, which also orders each user's queue below. Jobs of equal
+        // age keep their host's order, which is that of their submission.
+        jobs.sort_by_cached_key(|(_, job)| {
+            (job.state != JobState::Running, Reverse(job.age_seconds), job.origin.clone())
         });
 
         let mut queues: BTreeMap<UserKey, Vec<JobSummary>> = BTreeMap::new();

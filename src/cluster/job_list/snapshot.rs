@@ -39,7 +39,7 @@ pub struct LocalJobs<'a> {
     pub shares_user_names: bool,
     /// Whether the viewer is root on this host, who sees every job's user, label and process.
     pub is_for_local_root: bool,
-    /// The running and waiting jobs.
+    /// The running and waiting jobs. Each user's waiting jobs are in the order of their submission.
     pub jobs: Vec<LocalJob<'a>>,
     /// The users of GPUs, each with a mask of one bit per GPU.
     pub gpu_users: Vec<(&'a str, u32)>,
@@ -71,14 +71,16 @@ impl LocalJobs<'_> {
         let user_index_by_name: BTreeMap<&str, u32> = names.iter().copied().zip(0..).collect();
 
         let is_visible = |user: Option<&str>| self.shares_user_names || self.is_for_local_root || is_own(user);
-        let mut groups: BTreeMap<JobGroupAttributes, Vec<ListedJob>> = BTreeMap::new();
-        for job in &self.jobs {
+        let to_entry = |job: &LocalJob<'_>| {
             let user = job.user.map(|name| user_index_by_name[name]);
             let pid = if self.is_for_local_root || is_own(job.user) { job.attributes.pid } else { None };
             let label = if is_visible(job.user) { job.label.to_owned() } else { String::new() };
-            let group = groups.entry(JobGroupAttributes { user, pid, ..job.attributes }).or_default();
-            group.push(ListedJob { id: job.id, age_seconds: job.age_seconds, label });
-        }
+            (
+                JobGroupAttributes { user, pid, ..job.attributes },
+                ListedJob { id: job.id, age_seconds: job.age_seconds, label },
+            )
+        };
+        let groups = group_jobs(self.jobs.iter().map(to_entry).collect());
 
         let to_listed_user = |name: &str| ListedUser {
             tag: user_tag(query, name),
@@ -92,9 +94,24 @@ impl LocalJobs<'_> {
             own_gpus: own_gpus.fold(0, |all, (_, mask)| all | mask),
             omitted_jobs,
             users: names.into_iter().map(to_listed_user).collect(),
-            groups: groups.into_iter().collect(),
+            groups,
         }
     }
+}
+
+/// Groups the jobs that have the same attributes. Only neighbours among a user's waiting jobs are grouped, so that those
+/// keep their order.
+fn group_jobs(mut jobs: Vec<(JobGroupAttributes, ListedJob)>) -> Vec<(JobGroupAttributes, Vec<ListedJob>)> {
+    jobs.sort_by_key(|(attributes, _)| (attributes.user, attributes.is_running.then_some(*attributes)));
+
+    let mut groups: Vec<(JobGroupAttributes, Vec<ListedJob>)> = Vec::new();
+    for (attributes, job) in jobs {
+        match groups.last_mut() {
+            Some((previous, members)) if *previous == attributes => members.push(job),
+            _ => groups.push((attributes, vec![job])),
+        }
+    }
+    groups
 }
 
 /// Drops the jobs beyond [`SNAPSHOT_JOBS_MAX`] and returns their number. Running jobs are kept first, then the

@@ -334,6 +334,18 @@ fn fair_share_order_holds_with_hidden_user_names() {
 }
 
 #[test]
+fn waiting_jobs_keep_their_order() {
+    // The oldest held jobs have turns of their own, so they do not wait behind earlier jobs.
+    let reasons = [Some(WaitReason::Gpus), Some(WaitReason::EarlierJobs), None, Some(WaitReason::EarlierJobs)];
+    let job = |(id, reason)| {
+        let job = waiting(id, "ada", "", 7);
+        LocalJob { attributes: JobGroupAttributes { reason, ..job.attributes }, ..job }
+    };
+    let jobs = (1..).zip(reasons).map(job).collect();
+    assert_eq!(ids(&list(vec![host(jobs)], &viewer("ada", JobScope::All))), [1, 2, 3, 4]);
+}
+
+#[test]
 fn truncated_snapshot_keeps_jobs_of_every_user() {
     let mut jobs: Vec<_> = (0..SNAPSHOT_JOBS_MAX as u64).map(|id| waiting(id + 10, "bob", "", 100)).collect();
     jobs.extend([waiting(1, "carol", "", 2), waiting(2, "ada", "", 1)]);

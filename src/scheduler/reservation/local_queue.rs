@@ -260,15 +260,20 @@ impl LocalQueue {
         std::mem::take(&mut self.processes_to_wake)
     }
 
-    /// All jobs, by user and then oldest first.
+    /// All jobs, by user and then oldest first. Ages are inexact by up to a second, so none is allowed to exceed that
+    /// of the job before it.
     pub fn waiting_jobs(&self, now: Timestamp) -> impl Iterator<Item = WaitingJob<'_>> {
         self.users.values().flat_map(move |user| {
-            user.entries.values().map(move |entry| WaitingJob {
-                user: &user.name,
-                request: &entry.request,
-                age_seconds: u32::try_from(now.since(entry.submitted_at).as_secs()).unwrap_or(u32::MAX),
-                reason: if entry.position.has_turn { entry.reason } else { Some(WaitReason::EarlierJobs) },
-                pid: entry.processes.first().and_then(|token| user.processes.get(token)?.pid),
+            let mut age = Duration::MAX;
+            user.entries.values().map(move |entry| {
+                age = age.min(now.since(entry.submitted_at));
+                WaitingJob {
+                    user: &user.name,
+                    request: &entry.request,
+                    age_seconds: u32::try_from(age.as_secs()).unwrap_or(u32::MAX),
+                    reason: if entry.position.has_turn { entry.reason } else { Some(WaitReason::EarlierJobs) },
+                    pid: entry.processes.first().and_then(|token| user.processes.get(token)?.pid),
+                }
             })
         })
     }

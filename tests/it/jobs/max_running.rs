@@ -68,6 +68,20 @@ fn held_jobs_start_in_order_without_a_command() {
 }
 
 #[test]
+fn waiting_jobs_are_listed_in_order() {
+    let cluster = Cluster::start(&[1]);
+    let ids: Vec<String> =
+        (0..12).map(|tag| submit(&cluster, "--name fit --gpu 1 --max-running 7", &tag.to_string())).collect();
+    wait_until_held(&cluster, &ids[11], 7);
+
+    let listed: Value = serde_json::from_str(&peermon(&cluster, "jobs --all --json").stdout).unwrap();
+    let waiting = listed["jobs"].as_array().unwrap().iter().filter(|job| job["state"] == "waiting");
+    let waiting: Vec<&str> = waiting.map(|job| job["id"].as_str().unwrap()).collect();
+    peermon(&cluster, "cancel --all");
+    assert!(waiting.len() >= 11 && waiting.is_sorted_by_key(|id| ids.iter().position(|other| other == id)), "{listed}");
+}
+
+#[test]
 fn each_job_obeys_its_own_limit() {
     let cluster = Cluster::start(&[0]);
     // This job bypasses the queue.
