@@ -29,9 +29,10 @@ use crate::launch::ssh::effective::{EffectiveConfig, split_paths};
 use crate::launch::ssh::login_error::{LoginError, TOO_MANY_KEYS_HINT, TOO_MANY_KEYS_MESSAGE};
 use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::refusals;
-use crate::launch::ssh::route::{NameStatus, Route};
+use crate::launch::ssh::route::{LOOKUP_TIMEOUT, NameStatus, Route};
 use crate::launch::ssh::unattended::{COMMAND_IGNORED, HostKey, LoginOutcome, SshAgentState, try_login};
 use crate::model::HostView;
+use crate::os::net::resolver::PendingNameLookups;
 use crate::os::shell;
 
 /// Stays below the ten unauthenticated connections that a jump host's sshd accepts by default (MaxStartups).
@@ -239,19 +240,8 @@ fn check_login(
     let name = &host.name;
     let hint = error.hint(name.as_str(), false);
     let (cause, fix) = match error {
-        // The key will vouch for the name, so it comes from where the name resolves. A member could otherwise take another
-        // host's name, and have its own key recorded.
         LoginError::UnknownHostKey if route.name_status == NameStatus::Mismatched && !are_names_listed => {
-            match HostKey::fetch(&ssh.with_options(&[("HostName", name.to_string())]))? {
-                Some(key) => return Ok(LoginCheckResult::UnknownKey(key)),
-                None => (
-                    format!(
-                        "its name does not resolve to {}, and cannot be reached to fetch the host key",
-                        host.address
-                    ),
-                    "if that address is right, list your hosts in [ssh] names of peermon.toml".to_owned(),
-                ),
-            }
+            return fetch_key_of_both_addresses(ssh, host);
         }
         LoginError::UnknownHostKey => match HostKey::fetch(&ssh)? {
             Some(key) => return Ok(LoginCheckResult::UnknownKey(key)),
@@ -283,6 +273,29 @@ fn check_login(
         }
     };
     Ok(LoginCheckResult::OtherFailure { cause, fix })
+}
+
+/// Fetches the key of a host whose name resolves to another address. Both addresses must present it, because the key
+/// will vouch for the name: a member may have taken another host's name, or the name may lead to the wrong machine.
+fn fetch_key_of_both_addresses(ssh: SshCommand, host: &HostView) -> io::Result<LoginCheckResult> {
+    let HostView { name, address, .. } = host;
+    let key_of_host = HostKey::fetch(&ssh)?;
+    let key_of_name = HostKey::fetch(&ssh.with_options(&[("HostName", name.to_string())]))?;
+    if let (Some(key), Some(other)) = (key_of_name, key_of_host)
+        && key.fingerprint == other.fingerprint
+    {
+        return Ok(LoginCheckResult::UnknownKey(key));
+    }
+
+    let resolved = PendingNameLookups::start([name.as_str()]).definite_addresses(LOOKUP_TIMEOUT);
+    let resolved =
+        resolved.into_iter().flatten().next().map_or("another address".to_owned(), |other| other.to_string());
+    Ok(LoginCheckResult::OtherFailure {
+        cause: format!("its name resolves to {resolved}, which does not present the same host key as {address}"),
+        fix: format!(
+            "correct the name's address, or if {address} is right, list your hosts in [ssh] names of peermon.toml"
+        ),
+    })
 }
 
 /// How to install a key of this machine on `host`. Without `-i`, ssh-copy-id would copy the agent's keys.

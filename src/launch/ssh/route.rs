@@ -16,7 +16,7 @@ use crate::os::net::probe::ProbeTarget;
 use crate::os::net::resolver::PendingNameLookups;
 
 /// If a name does not resolve within this time, the host's advertised address is used.
-pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_millis(300);
+pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// What vouches for the name that a host has chosen for itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

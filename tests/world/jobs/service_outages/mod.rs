@@ -84,8 +84,8 @@ fn prepare_names_untrusted_hosts() {
 }
 
 #[test]
-fn unknown_key_comes_from_the_names_address() {
-    run("unknown_key_comes_from_the_names_address");
+fn unknown_key_needs_both_addresses() {
+    run("unknown_key_needs_both_addresses");
 }
 
 #[test]

@@ -356,7 +356,7 @@ member_with_another_name_gets_nothing() {
     test ! -e started
 }
 
-unknown_key_comes_from_the_names_address() {
+unknown_key_needs_both_addresses() {
     start_keyed_network 0 0
     repair
     stop_daemon 4
@@ -368,8 +368,9 @@ unknown_key_comes_from_the_names_address() {
     stop_sshd 4
     exits 1 '[ssh] names' on 2 peermon ssh-config prepare --yes
     start_sshd 4
-    exits 1 'host key has changed' on 2 peermon ssh-config prepare --yes
-    omits "$(host_key 3)" cat "$ADA/.ssh/known_hosts"
+    exits 1 "resolves to $NET.4, which does not present the same host key as $NET.3" on 2 peermon ssh-config prepare --yes
+    grep -F '[ssh] names' "$LAB_DIR/stderr.log"
+    test ! -s "$ADA/.ssh/known_hosts"
     exits 255 '' on 2 peermon run -- touch started
     test ! -e started
 
