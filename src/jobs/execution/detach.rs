@@ -16,7 +16,7 @@ use nix::unistd::{AccessFlags, access, setsid};
 use super::channel::{self, send_to_caller};
 use super::job_pipe;
 use crate::config::Environment;
-use crate::jobs::frames::{CANCEL_SIGNAL, JobEnd, JobSpec, SUPERVISOR_BANNER, SupervisorMessage, TIME_LIMIT_EXIT_CODE};
+use crate::jobs::frames::{JobEnd, JobSpec, SUPERVISOR_BANNER, SupervisorMessage, TIME_LIMIT_EXIT_CODE};
 use crate::jobs::log;
 use crate::jobs::paths;
 use crate::jobs::records::{self, EndRecord, HostProcess, JobProgress, JobRecord, JobStore, StartRecord};
@@ -47,13 +47,35 @@ pub(crate) fn start_supervisor() -> io::Result<()> {
     io::copy(&mut supervisor.stderr.take().expect("stderr is piped"), &mut io::stderr()).map(drop)
 }
 
+/// Whether the user or the system has ended a job by signalling its supervisor.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Termination {
+    Unsignalled,
+    Cancelled,
+    /// Another signal has arrived, as when the host shuts down.
+    Signalled(Signal),
+}
+
+/// Whether the caller learns why a job was not started.
+#[derive(Clone, Copy)]
+pub(super) enum StartFailureReport {
+    Send,
+    Withhold,
+}
+
+/// Where a job's record is.
+enum RecordLocation {
+    /// The command has not started, or the record could not be written.
+    Unknown,
+    In(JobStore),
+}
+
 /// A job that this supervisor owns once the caller has permitted its start.
 pub(super) struct DetachedJob {
     record: JobRecord,
     start: StartRecord,
     caller_store: JobStore,
-    /// The store that has the record, once it is known.
-    store: Option<JobStore>,
+    record_location: RecordLocation,
     /// Written only once the start is permitted. Until then the job may move to a host to which it does not apply.
     log_warning: Option<String>,
 }
@@ -77,7 +99,7 @@ impl DetachedJob {
             record: record.clone(),
             start,
             caller_store: JobStore::at(caller_store.to_owned()),
-            store: None,
+            record_location: RecordLocation::Unknown,
             log_warning: spec.log_warning.clone(),
         })
     }
@@ -98,14 +120,17 @@ impl DetachedJob {
             channel::warn(&format!("cannot write the job's record: {error}"));
         }
         channel::detach();
-        if let Some(store) = self.store.clone() {
+        if let Some(store) = self.store() {
             store.watch_cancel_request(self.record.id);
         }
     }
 
     /// The store that has the job's record, unless that could not be created.
     pub fn store(&self) -> Option<JobStore> {
-        self.store.clone()
+        match &self.record_location {
+            RecordLocation::Unknown => None,
+            RecordLocation::In(store) => Some(store.clone()),
+        }
     }
 
     /// Handles a job whose command was not started, and returns whether to report `end` to the caller.
@@ -115,31 +140,35 @@ impl DetachedJob {
     ///
     /// Before the permission, a signal other than a cancellation is not reported, because it is not the job's fault.
     /// The caller sees a broken connection instead, which it may retry.
-    pub fn handle_failed_start(self, end: &JobEnd, signal: Option<Signal>) -> bool {
+    pub fn handle_failed_start(self, end: &JobEnd, termination: Termination) -> StartFailureReport {
         if channel::is_start_permitted() {
             self.write_log_warning();
-            let end = self.describe_end(end, signal);
+            let end = self.describe_end(end, termination);
             self.write_end(end);
-            return true;
+            return StartFailureReport::Send;
         }
 
         let is_started_by_this_supervisor =
             |progress| matches!(progress, JobProgress::Started(start) if start.owner == self.start.owner);
         let is_recorded = self.caller_store.progress(self.record.id).is_ok_and(is_started_by_this_supervisor);
-        if is_recorded && signal.is_some() {
-            let end = self.describe_end(end, signal);
+        if is_recorded && termination != Termination::Unsignalled {
+            let end = self.describe_end(end, termination);
             self.write_end(end);
         } else if is_recorded {
             let message = "its launch was interrupted, and the command never ran";
             self.write_end(EndRecord::now(JobState::Lost, None, Some(message.to_owned())));
         }
 
-        !channel::is_caller_disconnected() && signal.is_none_or(|signal| signal == CANCEL_SIGNAL)
+        if channel::is_caller_disconnected() || matches!(termination, Termination::Signalled(_)) {
+            StartFailureReport::Withhold
+        } else {
+            StartFailureReport::Send
+        }
     }
 
-    /// Records the end of a command that has run. `signal` is the first that the supervisor itself received.
-    pub fn record_end(self, end: &JobEnd, signal: Option<Signal>, report: Option<JobReport>) {
-        let mut end = EndRecord { last_line: log::last_own_line(), ..self.describe_end(end, signal) };
+    /// Records the end of a command that has run.
+    pub fn record_end(self, end: &JobEnd, termination: Termination, report: Option<JobReport>) {
+        let mut end = EndRecord { last_line: log::last_own_line(), ..self.describe_end(end, termination) };
         if let Some(report) = report {
             report.add_to(&mut end);
         }
@@ -154,9 +183,8 @@ impl DetachedJob {
             job_pipe::close();
         });
 
-        // No store is known if the command never started or the record could not be written. The log then gets the
-        // reason for the end too.
-        if let (Some(message), None) = (&end.message, &self.store) {
+        // The record may never be written, so the log gets the reason for the end too.
+        if let (Some(message), RecordLocation::Unknown) = (&end.message, &self.record_location) {
             log::write_notice(message);
         }
         log::finish(&mut end);
@@ -179,8 +207,8 @@ impl DetachedJob {
 
     /// The caller's store if it is shared, and otherwise this host's, which gets a copy of the record.
     fn find_store(&mut self) -> io::Result<JobStore> {
-        if let Some(store) = &self.store {
-            return Ok(store.clone());
+        if let Some(store) = self.store() {
+            return Ok(store);
         }
 
         let has_record = |store: &JobStore| {
@@ -196,10 +224,11 @@ impl DetachedJob {
             }
             local_store
         };
-        Ok(self.store.insert(store).clone())
+        self.record_location = RecordLocation::In(store.clone());
+        Ok(store)
     }
 
-    fn describe_end(&self, end: &JobEnd, signal: Option<Signal>) -> EndRecord {
+    fn describe_end(&self, end: &JobEnd, termination: Termination) -> EndRecord {
         let program = self.record.command.first().map_or("", String::as_str);
         let (code, message) = match end {
             JobEnd::Exited(code) => (*code, None),
@@ -222,13 +251,15 @@ impl DetachedJob {
             JobEnd::Declined(_) | JobEnd::KilledAtLogout | JobEnd::FailingHost { .. } => (125, None),
         };
 
-        match signal {
-            Some(CANCEL_SIGNAL) => EndRecord::now(JobState::Cancelled, Some(code), None),
-            Some(signal) => {
+        match termination {
+            Termination::Cancelled => EndRecord::now(JobState::Cancelled, Some(code), None),
+            Termination::Signalled(signal) => {
                 let message = format!("its supervisor received {signal}, as it does when the host shuts down");
                 EndRecord::now(JobState::Lost, None, Some(message))
             }
-            None => EndRecord::now(if code == 0 { JobState::Done } else { JobState::Failed }, Some(code), message),
+            Termination::Unsignalled => {
+                EndRecord::now(if code == 0 { JobState::Done } else { JobState::Failed }, Some(code), message)
+            }
         }
     }
 }
@@ -280,7 +311,7 @@ mod tests {
         };
 
         let job = DetachedJob::prepare(&spec, &record, &"node1".parse().unwrap(), dir).unwrap();
-        job.handle_failed_start(&JobEnd::ResourcesTaken("expired".to_owned()), None);
+        job.handle_failed_start(&JobEnd::ResourcesTaken("expired".to_owned()), Termination::Unsignalled);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::holder::{JobKind, JobTerminationConfig};
+use super::holder::{JobKind, JobTerminationConfig, LeaderKind};
 use super::processes::JobProcesses;
 use crate::os::clock;
 use crate::os::process::identity::ProcessIdentity;
@@ -33,7 +33,7 @@ pub(super) const KILL_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) fn end_job(
     job: &JobProcesses,
     leader: ProcessIdentity,
-    JobTerminationConfig { kind, is_supervised, grace, .. }: JobTerminationConfig,
+    JobTerminationConfig { kind, leader_kind, grace, .. }: JobTerminationConfig,
     supervisor_signal: Signal,
     mut keep_holding: impl FnMut(),
 ) -> bool {
@@ -45,6 +45,7 @@ pub(super) fn end_job(
         }
     };
 
+    let is_supervised = leader_kind == LeaderKind::Supervisor;
     if is_supervised {
         signal(leader, supervisor_signal);
         // Give the supervisor two grace periods, because a worker's `--retire` command has one of its own.

@@ -8,6 +8,7 @@ use std::env;
 use std::ffi::OsString;
 use std::fs::OpenOptions;
 use std::io::{self, Write};
+use std::ops::ControlFlow;
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::CommandExt;
 use std::process::{self, Command, Stdio};
@@ -59,11 +60,43 @@ pub(super) enum JobKind {
     Login,
 }
 
+/// What the job's first process, its *leader*, is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum LeaderKind {
+    /// It runs the command for `peermon run`.
+    Supervisor,
+    /// The user's shell, for `smarterSSH --gpu`.
+    Shell,
+}
+
+/// Whether the daemon has answered a hold request. Only a job that reserves nothing starts before that.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum DaemonContact {
+    Unanswered,
+    Answered(DaemonAddress),
+}
+
+impl DaemonContact {
+    fn connect(&self) -> Option<Client> {
+        match self {
+            Self::Unanswered => None,
+            Self::Answered(address) => address.connect().ok(),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Generation {
+    /// This holder starts before the job.
+    First,
+    /// An earlier holder was killed, and the job is already running.
+    Replacement,
+}
+
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct JobTerminationConfig {
     pub kind: JobKind,
-    /// Whether the job's first process is a *supervisor*, which runs the command for `peermon run`, and not a shell.
-    pub is_supervised: bool,
+    pub leader_kind: LeaderKind,
     pub has_terminal: bool,
     /// Time from `TERM` to `KILL`.
     pub grace: Duration,
@@ -79,14 +112,12 @@ pub(super) struct ReservationHolderConfig {
     /// The request number in the job's environment, which identifies its processes. Unlike the ticket's number, it
     /// stays the same when the GPUs lapse.
     marker: u64,
-    /// `None` until the daemon has answered. Only a job that reserves nothing starts before that.
-    daemon: Option<DaemonAddress>,
+    daemon: DaemonContact,
     gpu_ids: Vec<GpuId>,
     idle_timeout: Duration,
     /// When the job's first holder started, on the boot clock.
     started_micros: i64,
-    /// Whether an earlier holder was killed.
-    is_replacement: bool,
+    generation: Generation,
     /// The log of a detached job.
     log: Option<OsString>,
 }
@@ -99,11 +130,11 @@ impl ReservationHolderConfig {
     }
 
     pub fn into_replacement(self) -> Self {
-        Self { is_replacement: true, ..self }
+        Self { generation: Generation::Replacement, ..self }
     }
 
     pub fn job_processes(&self) -> JobProcesses {
-        JobProcesses::new(self.leader, self.control.is_supervised, self.marker)
+        JobProcesses::new(self.leader, self.control.leader_kind, self.marker)
     }
 
     fn age_seconds(&self) -> u64 {
@@ -123,7 +154,7 @@ impl ReservationHolderConfig {
 pub(super) fn start_reservation_holder(
     ticket: ReservationTicket,
     control: JobTerminationConfig,
-    daemon: Option<DaemonAddress>,
+    daemon: DaemonContact,
     gpu_ids: Vec<GpuId>,
     command: &mut Command,
     warn: impl Fn(&str),
@@ -140,7 +171,7 @@ pub(super) fn start_reservation_holder(
         gpu_ids,
         idle_timeout: idle_timeout.unwrap_or(DEFAULT_IDLE_TIMEOUT),
         started_micros: clock::now().as_micros(),
-        is_replacement: false,
+        generation: Generation::First,
         log: log::path().map(OsString::from),
     };
 
@@ -177,7 +208,7 @@ fn read_idle_timeout(warn: impl Fn(&str)) -> Option<Duration> {
 /// Holds the reservation. Standard input is the pipe that the job inherits.
 pub(crate) fn renew_until_job_ends() -> io::Result<()> {
     let config = ReservationHolderConfig::from_environment()?;
-    if !config.is_replacement {
+    if config.generation == Generation::First {
         leave_job()?;
     }
 
@@ -193,28 +224,25 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
     let mut holder = ReservationHolder::new(config.clone(), gpu_locks);
     // A job of another network has locked one of the GPUs, so this one must not start. A replacement holder carries on,
     // because its job is already running.
-    if outcome == LockOutcome::Taken && !config.is_replacement {
+    if outcome == LockOutcome::Taken && config.generation == Generation::First {
         holder.release();
         return outcome.send(io::stdout());
     }
 
     // Renew before the job starts. A job that reserves nothing need not wait for a daemon that has not answered.
-    if config.daemon.is_some() {
+    if matches!(config.daemon, DaemonContact::Answered(_)) {
         holder.renew();
     }
     outcome.send(io::stdout())?;
     holder.keep_standby_running();
 
-    let mut has_ended_leftover_processes = false;
     while job.is_running_after_wait(RENEWAL_INTERVAL) {
         let signal = received_signal.swap(0, Ordering::Relaxed);
-        if holder.report_if_time_limit_reached() {
-            let had_leader_ended = !config.leader.is_running();
-            let has_signalled = holder.end_job(&job, TIME_LIMIT_SIGNAL);
-            has_ended_leftover_processes = had_leader_ended && has_signalled;
-        } else if signal == SIGTERM as usize && config.control.is_supervised {
+        if let Some(limit) = holder.newly_reached_time_limit() {
+            holder.end_at_time_limit(&job, limit);
+        } else if signal == SIGTERM as usize && config.control.leader_kind == LeaderKind::Supervisor {
             // The host may be shutting down, which the supervisor must not record as a cancellation.
-            holder.end_job(&job, Signal::SIGTERM);
+            holder.end_on_request(&job, Signal::SIGTERM);
         } else if signal != 0 {
             // `USR1` is a cancellation, and so is `TERM` if the job has no supervisor.
             let is_by_root = administrator::has_cancelled(config.ticket.job_id());
@@ -223,19 +251,19 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
             } else {
                 "the job was cancelled"
             });
-            holder.end_job(&job, Signal::SIGUSR1);
-        } else if !holder.renew_and_check_gpus(&job) {
+            holder.end_on_request(&job, Signal::SIGUSR1);
+        } else if holder.renew_and_check_gpus(&job).is_break() {
             break;
         }
 
         // A process that cannot be found cannot be ended, and would keep the reservation for ever.
-        if holder.is_ending_job && !job.has_visible_process() {
+        if holder.phase != HolderPhase::Renewing && !job.has_visible_process() {
             break;
         }
         holder.keep_standby_running();
     }
 
-    if holder.config.daemon.is_none() {
+    if matches!(holder.config.daemon, DaemonContact::Unanswered) {
         // The daemon has never answered, and releases only a reservation that has been renewed. A leftover `--mem-free`
         // reservation would delay the next job by a minute.
         holder.renew();
@@ -243,7 +271,9 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
     holder.release();
 
     // This comes last, because the log's file server may hang.
-    if has_ended_leftover_processes && let Some(log) = &config.log {
+    if holder.phase == HolderPhase::LeftoversTimedOut
+        && let Some(log) = &config.log
+    {
         // Another job may be using the log by now.
         let id = config.ticket.job_id();
         let notice = format!("peermon: the time limit ended processes that job {id} had left in the background\n");
@@ -264,6 +294,27 @@ fn leave_job() -> io::Result<()> {
     Ok(nix::unistd::daemon(KEEP_DIRECTORY, KEEP_STREAMS)?)
 }
 
+/// Whether the holder has ended the job, and why. The last two phases are final.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum HolderPhase {
+    Renewing,
+    /// A signal has asked for the job's end.
+    Stopped,
+    TimedOut,
+    /// The time limit has ended processes that outlived the job's leader.
+    LeftoversTimedOut,
+}
+
+/// What has become of the job's command. Its GPUs cannot lapse while it is running.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CommandState {
+    Running,
+    /// It has ended, and the supervisor waits for its output to close.
+    OutputOpen,
+    /// Its leader has ended, or the job is a login and so has no command.
+    Absent,
+}
+
 struct ReservationHolder {
     config: ReservationHolderConfig,
     gpu_locks: Vec<GpuLock>,
@@ -271,8 +322,7 @@ struct ReservationHolder {
     standby: Option<Standby>,
     renewed_at: Timestamp,
     command_last_alive_at: Timestamp,
-    has_reached_time_limit: bool,
-    is_ending_job: bool,
+    phase: HolderPhase,
     wrong_gpu_check: WrongGpuCheck,
 }
 
@@ -286,8 +336,7 @@ impl ReservationHolder {
             standby: None,
             renewed_at: now,
             command_last_alive_at: now,
-            has_reached_time_limit: false,
-            is_ending_job: false,
+            phase: HolderPhase::Renewing,
         }
     }
 
@@ -296,10 +345,6 @@ impl ReservationHolder {
         if !self.standby.as_mut().is_some_and(Standby::is_running) {
             self.standby = Standby::spawn(&self.config).ok();
         }
-    }
-
-    fn connect(daemon: Option<&DaemonAddress>) -> Option<Client> {
-        daemon?.connect().ok()
     }
 
     /// Returns how long the GPUs have been idle, if the daemon holds them.
@@ -315,15 +360,17 @@ impl ReservationHolder {
         let ReservationHolderConfig { ticket, control, leader, daemon, .. } = &mut self.config;
         // The daemon lists this pid as the one to signal for a cancellation: the supervisor while it runs, and
         // otherwise this holder. Either ends the whole job.
-        let leader_pid = if control.is_supervised && leader.is_running() { leader.pid } else { process::id() };
-        let address =
-            daemon.clone().or_else(|| DaemonAddress::from_client(&ticket.daemon.find_and_connect().ok()?.0).ok())?;
+        let has_supervisor = control.leader_kind == LeaderKind::Supervisor && leader.is_running();
+        let leader_pid = if has_supervisor { leader.pid } else { process::id() };
+        let address = match daemon {
+            DaemonContact::Answered(address) => address.clone(),
+            DaemonContact::Unanswered => DaemonAddress::from_client(&ticket.daemon.find_and_connect().ok()?.0).ok()?,
+        };
         let reply = address.hold(ticket.renewal_request(age_seconds), ticket.held_job(leader_pid)).ok()?;
 
         // Apply the host's time limit only from the daemon's first answer, so that a new limit spares running jobs.
-        let is_first_answer = daemon.is_none();
-        *daemon = Some(address);
-        if is_first_answer {
+        if matches!(daemon, DaemonContact::Unanswered) {
+            *daemon = DaemonContact::Answered(address);
             self.standby = None;
             if let Some(notice) = reply.apply_max_job_time(ticket) {
                 self.write_to_job_stderr(&notice);
@@ -338,55 +385,65 @@ impl ReservationHolder {
         }
     }
 
-    /// Renews the reservation, and warns of wrong GPU use. Returns false if the holder has nothing left to do.
+    /// Renews the reservation, and warns of wrong GPU use. Breaks if the holder has nothing left to do.
     ///
     /// The GPUs lapse after `idle_timeout` without GPU use and without a running command.
-    fn renew_and_check_gpus(&mut self, job: &JobProcesses) -> bool {
+    fn renew_and_check_gpus(&mut self, job: &JobProcesses) -> ControlFlow<()> {
         let gpu_idle_time = self.renew();
         if !self.config.ticket.has_gpus() {
-            return true;
+            return ControlFlow::Continue(());
         }
 
-        let daemon = self.config.daemon.as_ref();
-        if let Some(warning) = self.wrong_gpu_check.run_if_due(job, || Self::connect(daemon)?.gpu_processes().ok()) {
+        let daemon = &self.config.daemon;
+        if let Some(warning) = self.wrong_gpu_check.run_if_due(job, || daemon.connect()?.gpu_processes().ok()) {
             self.write_to_job_stderr(&warning);
         }
 
         let now = clock::now();
-        // A supervisor can outlive its command, and reports the command's end through the job's pipe.
-        let is_leader_waiting = self.config.leader.is_running() && self.config.control.kind == JobKind::Command;
-        if is_leader_waiting && !(self.config.control.is_supervised && job_pipe::has_command_ended()) {
+        let command = self.command_state();
+        if command == CommandState::Running {
             self.command_last_alive_at = now;
         } else if gpu_idle_time.is_some_and(|gpu_idle_time| {
             gpu_idle_time.min(now.since(self.command_last_alive_at)) >= self.config.idle_timeout
         }) {
-            return self.release_idle_gpus(is_leader_waiting);
+            return self.release_idle_gpus(command);
         }
-        true
+        ControlFlow::Continue(())
     }
 
-    /// Lets the GPU reservation lapse. Returns false if there is nothing else to hold and no time limit to enforce.
+    fn command_state(&self) -> CommandState {
+        let ReservationHolderConfig { leader, control, .. } = &self.config;
+        if !leader.is_running() || control.kind == JobKind::Login {
+            CommandState::Absent
+        } else if control.leader_kind == LeaderKind::Supervisor && job_pipe::has_command_ended() {
+            CommandState::OutputOpen
+        } else {
+            CommandState::Running
+        }
+    }
+
+    /// Lets the GPU reservation lapse. Breaks if there is nothing else to hold and no time limit to enforce.
     ///
-    /// `is_leader_waiting` means that the supervisor still waits for the ended command's output to close. It is then
-    /// told to finish, and the CPUs and memory are released too.
-    fn release_idle_gpus(&mut self, is_leader_waiting: bool) -> bool {
+    /// A supervisor that still waits for the command's output is told to finish, and the CPUs and memory are then
+    /// released too.
+    fn release_idle_gpus(&mut self, command: CommandState) -> ControlFlow<()> {
         self.warn_reservation_lapsed();
         // What the job keeps becomes a new reservation, with a new request number.
-        let remainder = if is_leader_waiting {
+        let remainder = if command == CommandState::OutputOpen {
             ending::signal(self.config.leader, IDLE_TIMEOUT_SIGNAL);
             self.config.ticket.without_resources()
         } else {
             self.config.ticket.without_gpus()
         };
         if !remainder.has_cpus_or_memory() && remainder.time_limit_seconds().is_none() {
-            return false;
+            return ControlFlow::Break(());
         }
 
         self.standby = None;
         self.release();
         self.config.ticket = remainder;
         self.renew();
-        true
+        ControlFlow::Continue(())
     }
 
     /// If this request fails, the daemon releases the reservation once the job's processes have ended.
@@ -394,27 +451,37 @@ impl ReservationHolder {
         // The locks go first, because the daemon may grant the GPUs again at once.
         self.gpu_locks.clear();
         self.config.gpu_ids.clear();
-        if let Some(mut daemon) = Self::connect(self.config.daemon.as_ref()) {
+        if let Some(mut daemon) = self.config.daemon.connect() {
             let _ = daemon.release_reservation(self.config.ticket.request);
         }
     }
 
-    /// Returns true once, after telling the user.
-    fn report_if_time_limit_reached(&mut self) -> bool {
-        let age = self.config.age_seconds();
-        let Some(limit) = self.config.ticket.time_limit_seconds().map(u64::from) else { return false };
-        if age < limit || self.has_reached_time_limit {
-            return false;
+    /// The time limit in seconds, if the job has reached it and has not been ended for that yet.
+    fn newly_reached_time_limit(&self) -> Option<u64> {
+        if matches!(self.phase, HolderPhase::TimedOut | HolderPhase::LeftoversTimedOut) {
+            return None;
         }
+        self.config.ticket.time_limit_seconds().map(u64::from).filter(|limit| self.config.age_seconds() >= *limit)
+    }
 
-        self.has_reached_time_limit = true;
+    fn end_at_time_limit(&mut self, job: &JobProcesses, limit: u64) {
         self.write_to_job_stderr(&format!("the time limit of {} has been reached", format_duration(limit)));
-        true
+
+        let had_leader_ended = !self.config.leader.is_running();
+        let has_signalled = self.end_job(job, TIME_LIMIT_SIGNAL);
+        self.phase =
+            if had_leader_ended && has_signalled { HolderPhase::LeftoversTimedOut } else { HolderPhase::TimedOut };
+    }
+
+    fn end_on_request(&mut self, job: &JobProcesses, supervisor_signal: Signal) {
+        self.end_job(job, supervisor_signal);
+        if self.phase == HolderPhase::Renewing {
+            self.phase = HolderPhase::Stopped;
+        }
     }
 
     /// Returns whether it signalled any process other than a supervisor.
     fn end_job(&mut self, job: &JobProcesses, supervisor_signal: Signal) -> bool {
-        self.is_ending_job = true;
         ending::end_job(job, self.config.leader, self.config.control, supervisor_signal, || {
             if clock::now().since(self.renewed_at) >= RENEWAL_INTERVAL {
                 self.renew();

@@ -16,6 +16,7 @@ use std::{fs, process, thread};
 use procfs::FromRead;
 use procfs::process::Stat;
 
+use super::holder::LeaderKind;
 use super::job_pipe;
 use crate::launch::ssh::reuse::pool;
 use crate::model::job::JobId;
@@ -34,8 +35,8 @@ const STAT_BYTES_MAX: usize = 2048;
 #[derive(Debug)]
 pub(super) struct JobProcesses {
     leader: ProcessIdentity,
-    /// Whether the leader is a supervisor. If so, it counts as part of the job only while it has the pipe open.
-    is_supervised: bool,
+    /// A supervisor counts as part of the job only while it has the pipe open.
+    leader_kind: LeaderKind,
     reservation_env_entry: String,
     /// One process of the job. `/proc` is searched only when it ends.
     watched_process: Option<ProcessIdentity>,
@@ -43,12 +44,12 @@ pub(super) struct JobProcesses {
 }
 
 impl JobProcesses {
-    pub fn new(leader: ProcessIdentity, is_supervised: bool, request: u64) -> Self {
+    pub fn new(leader: ProcessIdentity, leader_kind: LeaderKind, request: u64) -> Self {
         Self {
             leader,
-            is_supervised,
+            leader_kind,
             reservation_env_entry: format!("{RESERVATION_VAR}={request}"),
-            watched_process: (!is_supervised).then_some(leader),
+            watched_process: (leader_kind == LeaderKind::Shell).then_some(leader),
             poll_interval: POLL_INTERVAL_MIN,
         }
     }
@@ -118,7 +119,7 @@ impl JobProcesses {
         // The second condition skips a supervisor, whose pid is the session's id.
         processes.filter(move |stat| {
             stat.starttime >= start_time
-                && !(self.is_supervised && Some(stat.pid) == session)
+                && !(self.leader_kind == LeaderKind::Supervisor && Some(stat.pid) == session)
                 && (Some(stat.session) == session || has_env_entry(stat.pid, &self.reservation_env_entry))
         })
     }

@@ -20,7 +20,7 @@ use nix::unistd::{Pid, alarm};
 
 use super::channel::{Event, send_to_caller, spawn_event_thread, warn};
 use super::ending::TIME_LIMIT_SIGNAL;
-use super::holder::{JobKind, JobTerminationConfig};
+use super::holder::{JobKind, JobTerminationConfig, LeaderKind};
 use super::host_watch::WorkerStopMonitor;
 use super::priority::JobPriority;
 use super::takeover::{TakeoverError, take_over_reservation};
@@ -222,8 +222,12 @@ fn acquire_job_reservation(spec: &JobSpec, command: &mut Command, events: &Recei
 
     let Some(ticket) = spec.ticket.clone().or_else(|| spec.ticket_without_gpus.clone()) else { return Ok(()) };
     let kind = if spec.is_shell() { JobKind::Login } else { JobKind::Command };
-    let control =
-        JobTerminationConfig { kind, is_supervised: true, has_terminal: spec.terminal.is_some(), grace: spec.grace };
+    let control = JobTerminationConfig {
+        kind,
+        leader_kind: LeaderKind::Supervisor,
+        has_terminal: spec.terminal.is_some(),
+        grace: spec.grace,
+    };
     let mut interruption = None;
     let result = take_over_reservation(ticket, control, command, warn, |delay| {
         interruption = sleep_unless_interrupted(events, delay).err();

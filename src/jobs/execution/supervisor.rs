@@ -28,7 +28,7 @@ use signal_hook::iterator::Signals;
 
 use super::channel::{self, Event, send_to_caller, spawn_event_thread};
 use super::descendants::{Descendants, ProcessScope, has_children, reap_child};
-use super::detach::DetachedJob;
+use super::detach::{DetachedJob, StartFailureReport, Termination};
 use super::ending::{IDLE_TIMEOUT_SIGNAL, KILL_TIMEOUT, TIME_LIMIT_SIGNAL};
 use super::oom::{self, OomWatch};
 use super::priority::JobPriority;
@@ -118,8 +118,10 @@ pub(crate) fn supervise() -> io::Result<()> {
         match setup::start(&spec, &priority, &sender, &events) {
             Ok(job) => job,
             Err(end) => {
-                let should_report = detached_job.is_none_or(|job| job.handle_failed_start(&end, termination_signal()));
-                return if should_report { report_end(end) } else { Ok(()) };
+                return match detached_job.map(|job| job.handle_failed_start(&end, termination())) {
+                    None | Some(StartFailureReport::Send) => report_end(end),
+                    Some(StartFailureReport::Withhold) => Ok(()),
+                };
             }
         };
 
@@ -177,7 +179,7 @@ pub(crate) fn supervise() -> io::Result<()> {
         thread::sleep(UNIT_SIGNAL_DELAY);
     }
     // A job that was stopped has not succeeded, even if its command answers TERM with 0.
-    if has_exited_with_zero && termination_signal().is_some() {
+    if has_exited_with_zero && termination() != Termination::Unsignalled {
         supervisor.end = Some(JobEnd::Exited(128 + SIGTERM));
     }
     supervisor.descendants.stop_cleanup_watchdog();
@@ -187,7 +189,7 @@ pub(crate) fn supervise() -> io::Result<()> {
     match detached_job.zip(supervisor.end.as_ref()) {
         Some((job, end)) => {
             let _ = supervisor.last_send_thread.take().map(JoinHandle::join);
-            job.record_end(end, termination_signal(), supervisor.job_report());
+            job.record_end(end, termination(), supervisor.job_report());
         }
         None => supervisor.report_job_end(),
     }
@@ -227,9 +229,12 @@ fn spawn_output_reader(output: File) -> io::Result<()> {
     shell.stdin(output).stdout(destination).stderr(Stdio::null()).spawn().map(drop)
 }
 
-/// The signal with which the user or the system has ended the job.
-fn termination_signal() -> Option<Signal> {
-    RECEIVED_SIGNAL.get().copied().filter(|signal| *signal != TIME_LIMIT_SIGNAL)
+fn termination() -> Termination {
+    match RECEIVED_SIGNAL.get().copied() {
+        None | Some(TIME_LIMIT_SIGNAL) => Termination::Unsignalled,
+        Some(CANCEL_SIGNAL) => Termination::Cancelled,
+        Some(signal) => Termination::Signalled(signal),
+    }
 }
 
 fn build_retire_command(command_line: &OsStr, variables: Vec<(OsString, OsString)>, worker: Pid) -> Command {
@@ -355,7 +360,7 @@ impl Supervisor {
             intervention: self.intervention,
             is_host_out_of_memory: self.is_host_out_of_memory,
             may_leave_container: self.may_leave_container,
-            is_cancelled: termination_signal() == Some(CANCEL_SIGNAL),
+            is_cancelled: termination() == Termination::Cancelled,
         })
     }
 

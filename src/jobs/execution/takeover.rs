@@ -12,7 +12,7 @@ use std::{env, io, thread};
 
 use super::gpu_locks::LockOutcome;
 use super::hold::{DaemonAddress, HoldReply};
-use super::holder::{self, JobKind, JobTerminationConfig};
+use super::holder::{self, DaemonContact, JobKind, JobTerminationConfig, LeaderKind};
 use super::{containers, shell_warnings};
 use crate::client::ClientError;
 use crate::jobs::find_daemon::FindDaemonError;
@@ -99,7 +99,7 @@ pub(super) fn take_over_reservation(
     }
 
     let time_limit_seconds = ticket.time_limit_seconds();
-    match holder::start_reservation_holder(ticket, control, Some(daemon), gpu_ids, command, &warn)? {
+    match holder::start_reservation_holder(ticket, control, DaemonContact::Answered(daemon), gpu_ids, command, &warn)? {
         LockOutcome::Locked => {}
         LockOutcome::Taken => return Err(TakeoverError::TakenByOtherNetwork),
         LockOutcome::Failed => warn("cannot lock the GPUs; other networks on this host may reserve them too"),
@@ -120,12 +120,15 @@ fn hold_without_resources(
     warn: impl Fn(&str),
 ) -> Option<u32> {
     let ticket_copy = ticket.clone();
-    let daemon = run_with_timeout(move || try_hold_reservation(&ticket_copy).ok()).map(|hold| {
-        if let Some(notice) = hold.reply.apply_max_job_time(&mut ticket) {
-            warn(&notice);
+    let daemon = match run_with_timeout(move || try_hold_reservation(&ticket_copy).ok()) {
+        Some(hold) => {
+            if let Some(notice) = hold.reply.apply_max_job_time(&mut ticket) {
+                warn(&notice);
+            }
+            DaemonContact::Answered(hold.daemon)
         }
-        hold.daemon
-    });
+        None => DaemonContact::Unanswered,
+    };
 
     let time_limit_seconds = ticket.time_limit_seconds();
     if let Err(error) = holder::start_reservation_holder(ticket, control, daemon, Vec::new(), command, &warn) {
@@ -172,7 +175,7 @@ pub(crate) fn exec_shell(
     };
     let control = JobTerminationConfig {
         kind,
-        is_supervised: false,
+        leader_kind: LeaderKind::Shell,
         has_terminal: io::stderr().is_terminal(),
         grace: LOGIN_GRACE_PERIOD,
     };
