@@ -3,7 +3,7 @@
 
 use super::{Client, ClientError};
 use crate::model::gpu_id::GpuId;
-use crate::model::job::HeldJob;
+use crate::model::job::HostedJob;
 use crate::model::reservation::{GpuProcess, HoldReservationAnswer, HoldReservationRequest, QueueReply, QueueRequest};
 use crate::wire::client::{Reply, Request};
 
@@ -13,7 +13,7 @@ impl Client {
     pub(crate) fn hold_job(
         &mut self,
         hold: HoldReservationRequest,
-        job: HeldJob,
+        job: HostedJob,
     ) -> Result<(HoldReservationAnswer, Option<u32>), ClientError> {
         match self.exchange(&Request::Queue(QueueRequest::Hold(hold, job)))? {
             Reply::Queue(QueueReply::Held(answer, max_job_time)) => Ok((answer, max_job_time)),

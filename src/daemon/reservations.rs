@@ -20,7 +20,7 @@ use super::waker::{Waker, WakingSender};
 use crate::cluster::gossip::NodeInput;
 use crate::config::DaemonSettings;
 use crate::facts::{HostFacts, QueueState, SchedulingPolicy};
-use crate::model::job::{HeldJob, JobId, WAITING_JOBS_PER_USER_MAX, default_held_job};
+use crate::model::job::{HostedJob, JobId, WAITING_JOBS_PER_USER_MAX, default_hosted_job};
 use crate::model::reservation::{
     HoldReservationAnswer, HoldReservationRequest, QueueReply, QueueRequest, SubscriptionTopic,
 };
@@ -138,7 +138,7 @@ impl ReservationService {
             }
             ReservationOperation::Hold(hold) => {
                 let owner = ReservationOwner { uid, pid, name: self.names.get(uid) };
-                let job = default_held_job(JobId::from_random(hold.request));
+                let job = default_hosted_job(JobId::from_random(hold.request));
                 Reply::Held(answer_hold_request(endpoint, local_id, hold, owner, job))
             }
             ReservationOperation::Queue(request) => self.answer_queue_request(endpoint, local_id, uid, pid, request),
@@ -291,7 +291,7 @@ fn answer_hold_request(
     local_id: NodeId,
     hold: HoldReservationRequest,
     owner: ReservationOwner,
-    job: HeldJob,
+    job: HostedJob,
 ) -> HoldReservationAnswer {
     // Refuse a request that names another host. A running job is exempt, because this host's id changes with its
     // address. A running job sends a nonzero mask even if it uses no GPU.
@@ -322,7 +322,7 @@ mod tests {
         for (local_id, active_gpu_mask, is_refused) in [(1, 0, false), (2, 0, true), (2, 1, false)] {
             let mut endpoint = ReservationEndpoint::new(clock::now());
             let hold = HoldReservationRequest { active_gpu_mask, ..hold };
-            let job = default_held_job(JobId::from_random(1));
+            let job = default_hosted_job(JobId::from_random(1));
             let answer =
                 answer_hold_request(&mut endpoint, NodeId::from_u64(local_id), hold, ReservationOwner::default(), job);
             assert_eq!(answer == HoldReservationAnswer::WrongDaemon, is_refused, "{answer:?}");

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::find_daemon::DaemonLocator;
 use crate::launch::reserve::GrantedReservation;
 use crate::model::Claim;
-use crate::model::job::{HeldJob, JobId, JobRequest, Resources, default_held_job};
+use crate::model::job::{HostedJob, JobId, JobRequest, Resources, default_hosted_job};
 use crate::model::reservation::HoldReservationRequest;
 use crate::os::entropy;
 
@@ -27,19 +27,19 @@ pub(crate) struct ReservationTicket {
     pub devices: u32,
     /// Whether the job's environment should name NVIDIA GPUs by UUID, even where their numbers would do.
     pub by_uuid: bool,
-    job: HeldJob,
+    job: HostedJob,
 }
 
 /// The job that `request` describes, without its amounts.
-pub(super) fn held_job_from_request(request: &JobRequest) -> HeldJob {
+pub(super) fn hosted_job_from_request(request: &JobRequest) -> HostedJob {
     let JobRequest { id, label, hosts, time_limit_seconds, .. } = request.clone();
-    HeldJob { label, hosts, time_limit_seconds, ..default_held_job(id) }
+    HostedJob { label, hosts, time_limit_seconds, ..default_hosted_job(id) }
 }
 
 impl ReservationTicket {
     /// The job gets the amounts of `grant`.
-    pub fn new(daemon: DaemonLocator, job: HeldJob, grant: Option<GrantedReservation>, by_uuid: bool) -> Self {
-        let job = HeldJob { resources: grant.map(|grant| grant.resources).unwrap_or_default(), ..job };
+    pub fn new(daemon: DaemonLocator, job: HostedJob, grant: Option<GrantedReservation>, by_uuid: bool) -> Self {
+        let job = HostedJob { resources: grant.map(|grant| grant.resources).unwrap_or_default(), ..job };
         let request = grant.map_or_else(entropy::random_u64, |grant| grant.claim.request);
         // A grant without GPUs may still have the bit `JOB_SLOT`, which only permits a start. All three values are then
         // 0.
@@ -56,7 +56,7 @@ impl ReservationTicket {
 
     /// The same job under a new request number, with nothing reserved.
     pub(super) fn without_resources(&self) -> Self {
-        Self { job: HeldJob { resources: Resources::default(), ..self.job.clone() }, ..self.without_gpus() }
+        Self { job: HostedJob { resources: Resources::default(), ..self.job.clone() }, ..self.without_gpus() }
     }
 
     pub fn has_gpus(&self) -> bool {
@@ -92,8 +92,8 @@ impl ReservationTicket {
         serde_json::to_string(self).expect("only strings and numbers")
     }
 
-    pub(super) fn held_job(&self, leader_pid: u32) -> HeldJob {
-        HeldJob { resources: self.resources(), leader_pid, ..self.job.clone() }
+    pub(super) fn hosted_job(&self, leader_pid: u32) -> HostedJob {
+        HostedJob { resources: self.resources(), leader_pid, ..self.job.clone() }
     }
 
     /// The request of a job that has not started yet.

@@ -1,6 +1,6 @@
 //! The types that describe a job: its id, resources and state, and why it waits.
 //!
-//! A waiting job is a `JobRequest` in the queue of the host that submitted it. A running job is a `HeldJob` on its
+//! A waiting job is a `JobRequest` in the queue of the host that submitted it. A running job is a `HostedJob` on its
 //! target, where a *holder* process keeps its reservation.
 
 use std::fmt;
@@ -273,7 +273,7 @@ impl fmt::Display for WaitReason {
 
 /// A job as its holder describes it to the target's daemon.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HeldJob {
+pub struct HostedJob {
     /// The job.
     pub id: JobId,
     /// `--name`, or empty. See [`is_valid_label`].
@@ -289,8 +289,8 @@ pub struct HeldJob {
 }
 
 /// A job on one host that has no name, amounts or time limit.
-pub(crate) fn default_held_job(id: JobId) -> HeldJob {
-    HeldJob {
+pub(crate) fn default_hosted_job(id: JobId) -> HostedJob {
+    HostedJob {
         id,
         label: String::new(),
         resources: Resources::default(),

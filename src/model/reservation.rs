@@ -6,7 +6,7 @@
 //!
 //! The flags use spare bits of a claim's request number and of the `NotNow` answer.
 
-use crate::model::job::{AnswerDetails, ClaimIntent, HeldJob, JobId, JobRequest, WaitReason};
+use crate::model::job::{AnswerDetails, ClaimIntent, HostedJob, JobId, JobRequest, WaitReason};
 use crate::model::{Claim, ClaimAnswer, NodeId};
 
 /// The most GPU processes in one request, which must fit in 4 KiB.
@@ -172,7 +172,7 @@ pub enum QueueRequest {
     /// Requests a reservation for a job on a host.
     Claim(NodeId, Claim, JobRequest, ClaimIntent),
     /// Takes over, renews or restores a job's reservation on this host.
-    Hold(HoldReservationRequest, HeldJob),
+    Hold(HoldReservationRequest, HostedJob),
     /// Asks which GPUs of this host are reserved. The host table can be a second behind.
     ReservedGpus,
 }

@@ -11,7 +11,7 @@ use super::client::{FrameError, FrameFieldReader, frame};
 use super::job_list::{read_resources, write_resources};
 use super::{claim, hold};
 use crate::model::cbor::{CborError, Reader, Writer};
-use crate::model::job::{HeldJob, JobId, JobRequest, WAITING_JOBS_PER_USER_MAX, is_valid_label};
+use crate::model::job::{HostedJob, JobId, JobRequest, WAITING_JOBS_PER_USER_MAX, is_valid_label};
 use crate::model::reservation::{
     JOBS_PER_REQUEST_MAX, ProcessToken, QueuePosition, QueueReply, QueueRequest, WaitStatus,
 };
@@ -67,7 +67,7 @@ pub(super) fn encode_request(request: &QueueRequest) -> Vec<u8> {
         }),
         QueueRequest::Hold(job_hold, job) => frame(hold::HOLD_REQUEST_FIELD_COUNT + 1, request::HOLD_JOB_CODE, |out| {
             hold::write(out, job_hold);
-            write_held_job(out, job);
+            write_hosted_job(out, job);
         }),
         QueueRequest::ReservedGpus => frame(0, request::RESERVED_GPUS_CODE, |_| {}),
     }
@@ -105,7 +105,7 @@ pub(super) fn decode_request(kind: u64, fields: FrameFieldReader<'_>) -> Result<
             ))
         }),
         request::HOLD_JOB_CODE => fields.read(hold::HOLD_REQUEST_FIELD_COUNT + 1, |reader| {
-            Ok(QueueRequest::Hold(hold::read_job_hold_request(reader)?, read_held_job(reader)?))
+            Ok(QueueRequest::Hold(hold::read_job_hold_request(reader)?, read_hosted_job(reader)?))
         }),
         kind => Err(FrameError::UnknownKind(kind)),
     }
@@ -192,7 +192,7 @@ fn read_job_request(reader: &mut Reader<'_>) -> Result<JobRequest, CborError> {
     })
 }
 
-fn write_held_job(out: &mut Writer, job: &HeldJob) {
+fn write_hosted_job(out: &mut Writer, job: &HostedJob) {
     out.array_header(HELD_JOB_FIELD_COUNT);
     out.uint(job.id.as_u64());
     out.text(&job.label);
@@ -202,9 +202,9 @@ fn write_held_job(out: &mut Writer, job: &HeldJob) {
     out.uint(job.leader_pid);
 }
 
-fn read_held_job(reader: &mut Reader<'_>) -> Result<HeldJob, CborError> {
+fn read_hosted_job(reader: &mut Reader<'_>) -> Result<HostedJob, CborError> {
     reader.read_extensible_array(HELD_JOB_FIELD_COUNT, |reader| {
-        Ok(HeldJob {
+        Ok(HostedJob {
             id: claim::read_job_id(reader)?,
             label: read_label(reader)?,
             resources: read_resources(reader)?,

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::LazyLock;
 
 use crate::client::{Client, ClientError, QueueError};
-use crate::model::job::{ClaimIntent, HeldJob, JobId, JobRequest, Resources, WaitReason};
+use crate::model::job::{ClaimIntent, HostedJob, JobId, JobRequest, Resources, WaitReason};
 use crate::model::reservation::{HoldReservationRequest, RequestId, WaitStatus};
 use crate::model::{Claim, NodeId, SeededRng};
 use crate::os::clock;
@@ -124,7 +124,7 @@ pub(super) fn hold_running_jobs(client: &mut Client, host: usize, host_count: us
         };
         client.hold_job(
             hold_request,
-            HeldJob { id, label, resources, hosts, time_limit_seconds, leader_pid: std::process::id() },
+            HostedJob { id, label, resources, hosts, time_limit_seconds, leader_pid: std::process::id() },
         )?;
     }
     Ok(host_id)

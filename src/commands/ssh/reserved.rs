@@ -13,7 +13,7 @@ use crate::launch::gpu_env::SelectedGpus;
 use crate::launch::launcher::{Destination, Launcher};
 use crate::launch::reserve::attempts::{Attempts, Connection};
 use crate::launch::reserve::{ReservationPurpose, ReservationRequester, to_wait_limit};
-use crate::model::job::default_held_job;
+use crate::model::job::default_hosted_job;
 use crate::os::clock;
 
 /// Returns only on failure.
@@ -38,7 +38,7 @@ pub(super) fn log_in(args: &SshArgs, launcher: &Launcher<'_>, console: &Console)
     let mut gpus = None;
     if let Some(devices) = grant.and_then(|grant| SelectedGpus::new(&host, grant.gpu_mask, args.gpu_uuid)) {
         let daemon = DaemonLocator::new(host.id, &launcher.query().daemon);
-        let ticket = ReservationTicket::new(daemon, default_held_job(requester.job_id()), grant, args.gpu_uuid);
+        let ticket = ReservationTicket::new(daemon, default_hosted_job(requester.job_id()), grant, args.gpu_uuid);
         console.info(format_args!("{}: {devices}", host.name));
         gpus = Some(SessionGpus { devices, ticket: Some(ticket) });
     }

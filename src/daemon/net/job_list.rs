@@ -185,7 +185,7 @@ fn snapshot_local_jobs(
     let reservations = membership.reservations();
     let ledger = &reservations.ledger;
     let mut jobs: Vec<LocalJob<'_>> =
-        ledger.held_jobs().map(|held| running_to_local_job(now, held, viewer, is_for_local_root)).collect();
+        ledger.running_jobs().map(|running| running_to_local_job(now, running, viewer, is_for_local_root)).collect();
     let mut unreserved_gpu_users = Vec::new();
     if viewer.scope == JobScope::OwnGpus {
         unreserved_gpu_users = users.unreserved_gpu_users(now);
@@ -193,7 +193,8 @@ fn snapshot_local_jobs(
         jobs.extend(reservations.queue.waiting_jobs(now).map(waiting_to_local_job));
     }
 
-    let gpu_holders = ledger.held_jobs().filter_map(|held| Some((user_shown_to_viewer(&held, viewer)?, held.gpu_mask)));
+    let gpu_holders =
+        ledger.running_jobs().filter_map(|running| Some((user_shown_to_viewer(&running, viewer)?, running.gpu_mask)));
     let job_count = jobs.len();
     let local_jobs = LocalJobs {
         capacity: node.row(now, node.id()).map(|row| capacity(&host_view_from_row(&row, now))).unwrap_or_default(),
@@ -216,38 +217,38 @@ fn capacity(host: &HostView) -> Resources {
 
 /// The user under whom a job is listed. A job that runs under another account (`-l`) belongs to both that account and
 /// its submitter: the account sees its own name, and all other viewers see the submitter's.
-fn user_shown_to_viewer<'a>(held: &RunningJob<'a>, viewer: &Viewer) -> Option<&'a str> {
-    let owner_name = held.owner.name.as_deref();
-    owner_name.filter(|owner_name| viewer.name.as_deref() == Some(owner_name)).or(held.submitter).or(owner_name)
+fn user_shown_to_viewer<'a>(running: &RunningJob<'a>, viewer: &Viewer) -> Option<&'a str> {
+    let owner_name = running.owner.name.as_deref();
+    owner_name.filter(|owner_name| viewer.name.as_deref() == Some(owner_name)).or(running.submitter).or(owner_name)
 }
 
 fn running_to_local_job<'a>(
     now: Timestamp,
-    held: RunningJob<'a>,
+    running: RunningJob<'a>,
     viewer: &Viewer,
     is_for_local_root: bool,
 ) -> LocalJob<'a> {
-    let mut user = user_shown_to_viewer(&held, viewer);
+    let mut user = user_shown_to_viewer(&running, viewer);
     if is_for_local_root && user != viewer.name.as_deref() {
         // Show root the account that runs the job. The kernel vouches for that account, whereas the submitter's name is
         // only another host's claim.
-        user = held.owner.name.as_deref();
+        user = running.owner.name.as_deref();
     }
 
     let attributes = JobGroupAttributes {
         is_running: true,
-        resources: held.resources,
-        host_count: held.job.hosts,
-        time_limit_seconds: held.job.time_limit_seconds,
-        gpu_idle_seconds: held.gpu_idle_seconds,
-        pid: (held.job.leader_pid != 0).then_some(held.job.leader_pid),
+        resources: running.resources,
+        host_count: running.job.hosts,
+        time_limit_seconds: running.job.time_limit_seconds,
+        gpu_idle_seconds: running.gpu_idle_seconds,
+        pid: (running.job.leader_pid != 0).then_some(running.job.leader_pid),
         ..JobGroupAttributes::default()
     };
     LocalJob {
-        id: held.job.id,
+        id: running.job.id,
         user,
-        label: &held.job.label,
-        age_seconds: u32::try_from(now.since(held.started_at).as_secs()).unwrap_or(u32::MAX),
+        label: &running.job.label,
+        age_seconds: u32::try_from(now.since(running.started_at).as_secs()).unwrap_or(u32::MAX),
         attributes,
     }
 }

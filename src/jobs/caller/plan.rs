@@ -24,12 +24,12 @@ use crate::facts::Gpus;
 use crate::jobs::find_daemon::DaemonLocator;
 use crate::jobs::frames::{Detachment, JobRole, JobSpec};
 use crate::jobs::program_files::{self, ScriptVersions};
-use crate::jobs::ticket::{ReservationTicket, held_job_from_request};
+use crate::jobs::ticket::{ReservationTicket, hosted_job_from_request};
 use crate::launch::gpu_env::SelectedGpus;
 use crate::launch::launcher::LoginAccount;
 use crate::launch::reserve::attempts::Connection;
 use crate::model::HostView;
-use crate::model::job::{HeldJob, JobId, JobRequest};
+use crate::model::job::{HostedJob, JobId, JobRequest};
 
 /// What a command's jobs have in common.
 pub(crate) struct JobPlan {
@@ -153,7 +153,7 @@ impl JobPlan {
         }
 
         let daemon = DaemonLocator::new(host.id, &self.query.daemon);
-        let job = HeldJob { id, ..held_job_from_request(&self.request) };
+        let job = HostedJob { id, ..hosted_job_from_request(&self.request) };
         let ticket = ReservationTicket::new(daemon.clone(), job, grant, self.gpus_by_uuid);
         let (ticket, ticket_without_gpus) = if ticket.has_gpus() { (Some(ticket), None) } else { (None, Some(ticket)) };
 

@@ -11,7 +11,7 @@ use crate::client::{Client, ClientError, DaemonEndpoint, DaemonLocation, DaemonS
 use crate::config::Environment;
 use crate::config::seeds::HostAddress;
 use crate::jobs::ticket::ReservationTicket;
-use crate::model::job::HeldJob;
+use crate::model::job::HostedJob;
 use crate::model::reservation::{HoldReservationAnswer, HoldReservationRequest};
 use crate::os::net::shared_socket;
 
@@ -58,7 +58,7 @@ impl DaemonAddress {
     }
 
     /// Asks the daemon to hold the job's reservation.
-    pub fn hold(&self, request: HoldReservationRequest, job: HeldJob) -> Result<HoldReply, ClientError> {
+    pub fn hold(&self, request: HoldReservationRequest, job: HostedJob) -> Result<HoldReply, ClientError> {
         let (answer, max_job_time_seconds) = self.connect()?.hold_job(request, job)?;
         Ok(HoldReply { answer, max_job_time_seconds })
     }

@@ -366,7 +366,7 @@ impl ReservationHolder {
             DaemonContact::Answered(address) => address.clone(),
             DaemonContact::Unanswered => DaemonAddress::from_client(&ticket.daemon.find_and_connect().ok()?.0).ok()?,
         };
-        let reply = address.hold(ticket.renewal_request(age_seconds), ticket.held_job(leader_pid)).ok()?;
+        let reply = address.hold(ticket.renewal_request(age_seconds), ticket.hosted_job(leader_pid)).ok()?;
 
         // Apply the host's time limit only from the daemon's first answer, so that a new limit spares running jobs.
         if matches!(daemon, DaemonContact::Unanswered) {

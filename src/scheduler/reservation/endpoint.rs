@@ -189,7 +189,7 @@ mod tests {
     use super::super::forwarder::tests::{HOST, NOW, details, structured_claim};
     use super::super::ledger::ReservationOwner;
     use super::*;
-    use crate::model::job::{JobId, default_held_job};
+    use crate::model::job::{JobId, default_hosted_job};
     use crate::model::reservation::HoldReservationRequest;
 
     const LOCAL: NodeId = NodeId::from_u64(0);
@@ -239,7 +239,7 @@ mod tests {
             age_seconds: 0,
         };
         let owner = ReservationOwner { uid: 1000, pid: Some(9), name: None };
-        endpoint.ledger.hold(NOW, hold, owner, default_held_job(JobId::from_random(1)));
+        endpoint.ledger.hold(NOW, hold, owner, default_hosted_job(JobId::from_random(1)));
         assert_eq!(endpoint.ledger.reserved_gpus(), 1);
 
         endpoint.tick(NOW, |_| false);

@@ -1,5 +1,5 @@
 use crate::model::job::{
-    AnswerDetails, CLAIMS_PER_DATAGRAM, ClaimDetails, ClaimIntent, DetailedAnswer, DetailedClaim, HeldJob,
+    AnswerDetails, CLAIMS_PER_DATAGRAM, ClaimDetails, ClaimIntent, DetailedAnswer, DetailedClaim, HostedJob,
     JOB_LABEL_BYTES_MAX, JobId, JobRequest, Resources, USER_NAME_BYTES_MAX, WaitReason,
 };
 use crate::model::reservation::{
@@ -63,7 +63,7 @@ fn queue_request_encoding_is_stable() {
         active_gpu_mask: Claim::JOB_SLOT,
         age_seconds: 9,
     };
-    let held = HeldJob {
+    let held = HostedJob {
         id: ID,
         label: "ü".to_owned(),
         resources: RESOURCES,

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use peermon::model::job::{AnswerDetails, ClaimIntent, HeldJob, JobRequest, Resources, WaitReason};
+use peermon::model::job::{AnswerDetails, ClaimIntent, HostedJob, JobRequest, Resources, WaitReason};
 use peermon::model::reservation::{HoldReservationAnswer, HoldReservationRequest, ProcessToken, RequestId, WaitStatus};
 use peermon::model::{Claim, ClaimAnswer, Timestamp};
 use peermon::scheduler::dispatch::evidence::Placement;
@@ -344,7 +344,7 @@ impl Job {
     fn hold(&self, lab: &mut Lab, host: usize, hold: HoldReservationRequest) -> Option<HoldReservationAnswer> {
         let owner = ReservationOwner { uid: self.uid, pid: Some(self.number), name: Some(self.user_name()) };
         let JobRequest { id, resources, hosts, time_limit_seconds, .. } = self.submission.request;
-        let job = HeldJob { id, label: String::new(), resources, hosts, time_limit_seconds, leader_pid: self.number };
+        let job = HostedJob { id, label: String::new(), resources, hosts, time_limit_seconds, leader_pid: self.number };
         let now = lab.now;
         lab.with_daemon(host, |daemon| daemon.ledger.hold(now, hold, owner, job))
     }

@@ -5,7 +5,7 @@ use std::os::unix::net::UnixStream;
 
 use nix::sys::signal::Signal;
 use peermon::facts::Gpus;
-use peermon::model::job::{HeldJob, JobId, JobList, JobRequest, JobState, JobSummary, Resources, WaitReason};
+use peermon::model::job::{HostedJob, JobId, JobList, JobRequest, JobState, JobSummary, Resources, WaitReason};
 use peermon::model::job_list::JobScope;
 use peermon::model::reservation::{
     HoldReservationRequest, JOBS_PER_REQUEST_MAX, ProcessToken, QueueRequest, WaitStatus,
@@ -131,7 +131,7 @@ fn holder_is_published_only_if_shared() {
             active_gpu_mask: 0,
             age_seconds: 0,
         };
-        let job = HeldJob {
+        let job = HostedJob {
             id: JobId::from_random(1),
             label: String::new(),
             resources: Resources::default(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::plan::Pool;
 use super::request::ALL_GPUS_MASK;
 use super::usage::Holdings;
-use crate::model::job::HeldJob;
+use crate::model::job::HostedJob;
 use crate::model::{Claim, NodeId, Timestamp};
 
 /// The local client that sent a request.
@@ -44,7 +44,7 @@ pub(super) struct Grant {
 #[derive(Clone, Debug)]
 pub(super) struct Holder {
     pub owner: ReservationOwner,
-    pub job: HeldJob,
+    pub job: HostedJob,
     pub processes: Vec<u32>,
     pub arrived_at: Timestamp,
 }

@@ -16,7 +16,7 @@ use super::plan::Pool;
 use super::queue::QueueEntry;
 use super::request::{ALL_GPUS_MASK, Demand};
 use super::{MEMORY_RAMP_UP_TIME, RESTART_GRACE_PERIOD, ReservationLedger};
-use crate::model::job::{HeldJob, Resources};
+use crate::model::job::{HostedJob, Resources};
 use crate::model::reservation::{HoldReservationAnswer, HoldReservationRequest};
 use crate::model::{Claim, Timestamp};
 
@@ -44,7 +44,7 @@ impl ReservationLedger {
         now: Timestamp,
         hold: HoldReservationRequest,
         owner: ReservationOwner,
-        job: HeldJob,
+        job: HostedJob,
     ) -> HoldReservationAnswer {
         self.advance(now);
         self.needs_sample |= hold.count > 0 && !self.measured.has_recent_gpu_sample(now);
@@ -232,7 +232,7 @@ impl ReservationLedger {
         now: Timestamp,
         index: usize,
         owner: ReservationOwner,
-        job: HeldJob,
+        job: HostedJob,
     ) -> HoldReservationAnswer {
         let grant = &mut self.grants[index];
         let is_new_holder = grant.holder.is_none();

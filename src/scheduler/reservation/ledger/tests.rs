@@ -9,7 +9,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::model::job::{
-    AnswerDetails, ClaimDetails, ClaimIntent, HeldJob, JobId, Resources, WaitReason, default_held_job,
+    AnswerDetails, ClaimDetails, ClaimIntent, HostedJob, JobId, Resources, WaitReason, default_hosted_job,
 };
 use crate::model::reservation::{HoldReservationAnswer, HoldReservationRequest, RETRY_SOON_BIT};
 use crate::model::{Claim, ClaimAnswer, NodeId};
@@ -84,12 +84,12 @@ impl ReservationLedger {
             age_seconds: 0,
         };
         let owner = ReservationOwner { uid: 1000, pid: Some(waiter), name: None };
-        self.hold(at_seconds(second), hold, owner, held_job())
+        self.hold(at_seconds(second), hold, owner, hosted_job())
     }
 }
 
-fn held_job() -> HeldJob {
-    default_held_job(JobId::from_random(1))
+fn hosted_job() -> HostedJob {
+    default_hosted_job(JobId::from_random(1))
 }
 
 /// A job. Its number gives its age, and is the process id of its holder.
@@ -163,7 +163,7 @@ impl TestJob {
             age_seconds,
         };
         let owner = ReservationOwner { uid: 1000, pid: Some(self.number), name: Some(self.details.user.clone()) };
-        let job = HeldJob {
+        let job = HostedJob {
             id: self.details.job,
             label: String::new(),
             resources: Resources { gpus: count, cpus: self.details.cpus, memory_mib: self.details.memory_mib },
@@ -446,7 +446,7 @@ proptest! {
                 LedgerAction::Hold { count } => {
                     let host = NodeId::from_u64(0);
                     let hold = HoldReservationRequest { host, request, acceptable_gpus: 0xffff, count, active_gpu_mask: 0, age_seconds: 0 };
-                    let answer = ledger.hold(at_seconds(now), hold, ReservationOwner::default(), held_job());
+                    let answer = ledger.hold(at_seconds(now), hold, ReservationOwner::default(), hosted_job());
                     let held = if let HoldReservationAnswer::Held { devices, .. } = answer { Some(devices) } else { None };
                     if let Some(grant) = grants.iter_mut().find(|grant| grant.request == request) {
                         prop_assert_eq!(held, Some(grant.devices));

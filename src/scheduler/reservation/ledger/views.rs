@@ -9,7 +9,7 @@ use super::grant::ReservationOwner;
 use super::plan::Pool;
 use super::request::{ALL_GPUS_MASK, Demand};
 use crate::model::Timestamp;
-use crate::model::job::{HeldJob, Resources};
+use crate::model::job::{HostedJob, Resources};
 
 /// The GPUs that a ledger has granted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub struct GrantedGpuMasks {
 #[derive(Clone, Copy, Debug)]
 pub struct RunningJob<'a> {
     /// The job, as its holder describes it.
-    pub job: &'a HeldJob,
+    pub job: &'a HostedJob,
     /// The holder. The name is present even if this host does not share names.
     pub owner: &'a ReservationOwner,
     /// The user who claimed it, unless the holder came without a grant.
@@ -55,7 +55,7 @@ impl ReservationLedger {
     }
 
     /// The jobs that run on this host.
-    pub fn held_jobs(&self) -> impl Iterator<Item = RunningJob<'_>> {
+    pub fn running_jobs(&self) -> impl Iterator<Item = RunningJob<'_>> {
         self.grants.iter().filter_map(|grant| {
             let holder = grant.holder.as_ref()?;
             Some(RunningJob {

@@ -103,7 +103,7 @@ fn jobs_needing_no_resources_are_admitted_until_user_limit() {
     let limit = HOLDS_PER_USER_MAX as u32;
     assert!((0..limit).all(|number| job("ada", number, 0).hold(&mut ledger, 0, 0, 0) == held(0)));
     assert_eq!(job("ada", limit, 0).hold(&mut ledger, 0, 0, 0), HoldReservationAnswer::Unavailable);
-    assert_eq!((ledger.held_jobs().count(), ledger.user_shares().count()), (HOLDS_PER_USER_MAX, 0));
+    assert_eq!((ledger.running_jobs().count(), ledger.user_shares().count()), (HOLDS_PER_USER_MAX, 0));
     assert!(!ledger.take_gpu_sample_request());
 }
 
@@ -112,5 +112,5 @@ fn running_job_frees_job_slot_after_ten_seconds() {
     let mut ledger = ledger_with_free_gpus(0);
     assert!(job("ada", 1, 0).start(&mut ledger, 0));
     assert!(!job("ada", 2, 0).start(&mut ledger, 9) && job("ada", 2, 0).start(&mut ledger, 10));
-    assert_eq!(ledger.held_jobs().count(), 2);
+    assert_eq!(ledger.running_jobs().count(), 2);
 }

@@ -12,7 +12,7 @@ fn hold_unwatched(ledger: &mut ReservationLedger, second: u64, uid: u32) -> Hold
         active_gpu_mask: 1,
         age_seconds: 0,
     };
-    ledger.hold(at_seconds(second), hold, ReservationOwner { uid, pid: None, name: None }, held_job())
+    ledger.hold(at_seconds(second), hold, ReservationOwner { uid, pid: None, name: None }, hosted_job())
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn late_holder_gets_the_next_sample() {
 fn other_network_ends_no_held_reservation() {
     let mut ledger = full_ledger();
     ledger.set_other_network_gpus(at_seconds(1), 0b1111);
-    assert_eq!(ledger.held_jobs().count(), 4);
+    assert_eq!(ledger.running_jobs().count(), 4);
 }
 
 #[test]
