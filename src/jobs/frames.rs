@@ -33,6 +33,9 @@ pub(crate) const PROTOCOL_VERSION: u8 = 3;
 /// The exit code of a job that reached its time limit, as with timeout(1).
 pub(crate) const TIME_LIMIT_EXIT_CODE: i32 = 124;
 
+/// The exit code of a job that was stopped on its host, as a shell reports `TERM`.
+pub(super) const STOPPED_EXIT_CODE: i32 = 128 + Signal::SIGTERM as i32;
+
 /// Asks the owner of a detached job to cancel it. `TERM` cannot, because a host that shuts down sends it too.
 pub(crate) const CANCEL_SIGNAL: Signal = Signal::SIGUSR1;
 

@@ -4,13 +4,16 @@
 //! offers a free port, on which the ranks meet. No command starts until all are ready, and the first failure stops all
 //! ranks.
 //!
-//! An MPI job starts in the same way, but its command runs only as rank 0, and the job ends with that command.
+//! An MPI job starts in the same way, but its command runs only as rank 0, and the job ends with that command. It
+//! succeeds only if each other host then reports that nothing else has stopped its ranks, because `mpirun` or the
+//! script around it may exit with 0 after they were cut off.
 
 use std::sync::Arc;
 use std::{io, thread};
 
 use crossbeam::channel::{self, Receiver};
 use nix::sys::signal::Signal;
+use signal_hook::consts::SIGTERM;
 
 use super::foreground::{self, Attempt, LaunchObserver};
 use super::labelled::LabelledOutput;
@@ -22,7 +25,7 @@ use super::signals::SignalRelay;
 use super::status::describe_signal;
 use super::streams::Streams;
 use crate::cli::console::Console;
-use crate::jobs::frames::{JobEnd, JobRole};
+use crate::jobs::frames::{JobEnd, JobRole, STOPPED_EXIT_CODE};
 use crate::jobs::mpi::MpiHost;
 use crate::jobs::records::HostProcess;
 use crate::jobs::rendezvous;
@@ -90,6 +93,12 @@ pub(super) fn run(
                     let _ = events.send(Event::Ready(port, owner));
                 });
             let outcome = output.finish().map_or_else(JobOutcome::StreamFailed, |()| outcome);
+            let outcome = match outcome {
+                JobOutcome::Ended(JobEnd::Exited(STOPPED_EXIT_CODE)) if placed.spec.runs_mpi_helper() => {
+                    JobOutcome::RanksStopped
+                }
+                outcome => outcome,
+            };
             let _ = events.send(Event::Finished(rank, outcome));
         });
     }
@@ -117,6 +126,7 @@ fn supervise_ranks(
     let mut failures = Vec::new();
     let mut has_started = false;
     let mut is_stopping = false;
+    let mut received_signal = None;
 
     while running_rank_count > 0 {
         match events.recv().expect("the caller has a sender") {
@@ -138,23 +148,39 @@ fn supervise_ranks(
             }
             Event::Signal(signal) => {
                 is_stopping = true;
+                received_signal.get_or_insert(signal);
                 stop_all_ranks(signal);
                 // A signal before all ranks are ready goes first among the failures, and so becomes the job's outcome.
                 if unready_rank_count > 0 {
                     failures.insert(0, (0, JobOutcome::Cancelled(signal)));
                 }
             }
+            // `mpirun` may exit with 0 although the signal has stopped its ranks.
+            Event::Finished(0, JobOutcome::Ended(JobEnd::Exited(0) | JobEnd::Signalled(SIGTERM)))
+                if kind == JobKind::Mpi
+                    && let Some(signal) = received_signal =>
+            {
+                running_rank_count -= 1;
+                failures.insert(0, (0, JobOutcome::Cancelled(signal)));
+            }
             Event::Finished(0, JobOutcome::Ended(JobEnd::Exited(0))) if kind == JobKind::Mpi => {
                 running_rank_count -= 1;
+                if !is_stopping {
+                    jobs.iter().for_each(JobHandle::dismiss_helper);
+                }
                 is_stopping = true;
-                stop_all_ranks(Signal::SIGTERM);
             }
             Event::Finished(_, JobOutcome::Ended(JobEnd::Exited(0))) => running_rank_count -= 1,
-            // How a stopped helper ends does not matter, unless its time limit explains why the command has failed.
             Event::Finished(rank @ 1.., outcome) if kind == JobKind::Mpi && has_started && is_stopping => {
                 running_rank_count -= 1;
-                if matches!(outcome, JobOutcome::Ended(JobEnd::TimeLimit)) && !failures.is_empty() {
-                    failures.insert(0, (rank, outcome));
+                match outcome {
+                    // 3.1.0 reports the ordinary stop in this way.
+                    JobOutcome::Ended(JobEnd::Signalled(SIGTERM)) => {}
+                    // These explain whatever has become of the command.
+                    JobOutcome::Ended(JobEnd::TimeLimit) | JobOutcome::RanksStopped => {
+                        failures.insert(0, (rank, outcome));
+                    }
+                    _ => failures.push((rank, outcome)),
                 }
             }
             Event::Finished(rank, outcome) => {

@@ -107,6 +107,8 @@ pub(crate) enum JobOutcome {
     LoginTimedOut,
     /// The job was stopped before it started, or its end could not be awaited because its output is blocked.
     Cancelled(Signal),
+    /// This host has stopped its part of an MPI job, as it does when it shuts down.
+    RanksStopped,
     /// The job was stopped because one of its local streams failed.
     StreamFailed(io::Error),
     Disconnected,
@@ -149,6 +151,12 @@ impl JobHandle {
     /// Sends `signal` to the job's processes, and `KILL` after the grace period. Returns false if the job is over.
     pub fn stop(&self, signal: Signal) -> bool {
         self.0.send(Event::Stop(signal)).is_ok()
+    }
+
+    /// Stops MPI's helper after the job's command has succeeded. Unlike [`JobHandle::stop`], this leaves a silent host
+    /// all of `lost_after`, because its report decides whether the job has succeeded.
+    pub(super) fn dismiss_helper(&self) {
+        let _ = self.0.send(Event::Send(ControlMessage::Stop(Signal::SIGTERM as i32)));
     }
 
     /// Lets a rank or a detached job that is ready start.

@@ -51,6 +51,7 @@ impl StartFailure {
             },
             JobOutcome::Detached
             | JobOutcome::Cancelled(_)
+            | JobOutcome::RanksStopped
             | JobOutcome::StreamFailed(_)
             | JobOutcome::Disconnected
             | JobOutcome::TimedOut

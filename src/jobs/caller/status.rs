@@ -9,7 +9,7 @@ use signal_hook::consts::SIGPIPE;
 use super::remote::{JobNotice, JobOutcome, NO_RESPONSE_WARNING_DELAY};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::jobs::frames::{JobEnd, JobSpec, TIME_LIMIT_EXIT_CODE};
+use crate::jobs::frames::{JobEnd, JobSpec, STOPPED_EXIT_CODE, TIME_LIMIT_EXIT_CODE};
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::launch::ssh::login_error::LoginError;
 use crate::model::HostName;
@@ -50,6 +50,10 @@ impl JobStatus {
                 Self { code: TIME_LIMIT_EXIT_CODE, failure: Some(Failure::new(Exit::Failed, message, hint)) }
             }
             JobOutcome::Cancelled(signal) => Self::from(128 + signal as i32),
+            JobOutcome::RanksStopped => {
+                let failure = Failure::new(Exit::Failed, format_args!("the job was stopped on {host}"), "");
+                Self { code: STOPPED_EXIT_CODE, failure: Some(failure) }
+            }
             JobOutcome::Ended(JobEnd::NoDirectory(reason)) => {
                 let message = format!("cannot change to directory {} on {host}: {reason}", spec.directory.display());
                 fail(Exit::Failed, message, "run from a shared directory, or use --chdir DIR")

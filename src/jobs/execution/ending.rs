@@ -11,6 +11,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::holder::{JobKind, JobTerminationConfig, LeaderKind};
+use super::job_pipe;
 use super::processes::JobProcesses;
 use crate::os::clock;
 use crate::os::process::identity::ProcessIdentity;
@@ -49,7 +50,9 @@ pub(super) fn end_job(
     if is_supervised {
         signal(leader, supervisor_signal);
         // Give the supervisor two grace periods, because a worker's `--retire` command has one of its own.
-        wait_while(grace * 2 + KILL_TIMEOUT, &mut || leader.is_running());
+        // It closes the job's pipe when it has finished, and then waits for the release of the GPUs.
+        let is_pipe_open = || !job_pipe::wait_until_closed(Duration::ZERO);
+        wait_while(grace * 2 + KILL_TIMEOUT, &mut || leader.is_running() && is_pipe_open());
     }
 
     let mut known_processes = BTreeSet::from([leader]);

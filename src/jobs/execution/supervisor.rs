@@ -38,8 +38,8 @@ use super::{containers, job_pipe, terminal};
 use crate::config::Environment;
 use crate::jobs::control::administrator;
 use crate::jobs::frames::{
-    self, CANCEL_SIGNAL, Detachment, JobEnd, JobRole, JobSpec, PROTOCOL_VERSION, SUPERVISOR_BANNER, SupervisorMessage,
-    WorkerStopReason,
+    self, CANCEL_SIGNAL, Detachment, JobEnd, JobRole, JobSpec, PROTOCOL_VERSION, STOPPED_EXIT_CODE, SUPERVISOR_BANNER,
+    SupervisorMessage, WorkerStopReason,
 };
 use crate::jobs::log;
 use crate::jobs::mpi::server::MpiServer;
@@ -180,7 +180,11 @@ pub(crate) fn supervise() -> io::Result<()> {
     }
     // A job that was stopped has not succeeded, even if its command answers TERM with 0.
     if has_exited_with_zero && termination() != Termination::Unsignalled {
-        supervisor.end = Some(JobEnd::Exited(128 + SIGTERM));
+        supervisor.end = Some(JobEnd::Exited(STOPPED_EXIT_CODE));
+    }
+    // Callers take `TERM` for a helper's ordinary stop, because 3.1.0 reports it so. Here it had another cause.
+    if supervisor.spec.runs_mpi_helper() && supervisor.end == Some(JobEnd::Signalled(SIGTERM)) {
+        supervisor.end = Some(JobEnd::Exited(STOPPED_EXIT_CODE));
     }
     supervisor.descendants.stop_cleanup_watchdog();
 
@@ -295,7 +299,8 @@ struct Supervisor {
     open_output_count: u8,
     /// Set once the command itself has exited.
     end: Option<JobEnd>,
-    /// Why the supervisor has ended the job: its time limit, or a failure of MPI. This replaces the command's status.
+    /// Why the supervisor has ended the job: its time limit, a failure of MPI, or the ordinary stop of MPI's helper. This
+    /// replaces the command's status.
     end_override: Option<JobEnd>,
     mpi_server: Option<MpiServer>,
     phase: JobPhase,
@@ -377,7 +382,7 @@ impl Supervisor {
 
     /// Whether systemd may be stopping the job's unit: the command died of `TERM`, or all processes were signalled.
     fn may_unit_be_stopping(&mut self) -> bool {
-        [Some(JobEnd::Signalled(SIGTERM)), Some(JobEnd::Exited(128 + SIGTERM))].contains(&self.end)
+        [Some(JobEnd::Signalled(SIGTERM)), Some(JobEnd::Exited(STOPPED_EXIT_CODE))].contains(&self.end)
             || self.descendants.were_all_signalled()
     }
 
@@ -510,7 +515,7 @@ impl Supervisor {
         match self.events.recv_timeout(timeout) {
             Ok(Event::CallerAlive) => self.last_caller_frame_time = self.last_caller_frame_time.map(|_| clock::now()),
             Ok(Event::Disconnected) => self.last_caller_frame_time = None,
-            Ok(Event::Stop(signal)) => self.stop_processes(ProcessScope::All, signal),
+            Ok(Event::Stop(signal)) => self.stop_for_caller(signal),
             Ok(Event::Signal(TIME_LIMIT_SIGNAL)) => self.end_at_time_limit(),
             Ok(Event::Signal(CANCEL_SIGNAL)) => {
                 if self.job_id().is_some_and(administrator::has_cancelled) {
@@ -546,6 +551,14 @@ impl Supervisor {
         }
 
         self.stop_if_caller_is_gone();
+    }
+
+    /// MPI's helper has succeeded if nothing has stopped it before the caller.
+    fn stop_for_caller(&mut self, signal: Signal) {
+        if self.spec.runs_mpi_helper() && self.phase == JobPhase::Running {
+            self.end_override = Some(JobEnd::Exited(0));
+        }
+        self.stop_processes(ProcessScope::All, signal);
     }
 
     fn stop_if_caller_is_gone(&mut self) {

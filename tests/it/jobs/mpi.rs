@@ -3,11 +3,16 @@
 use std::fs;
 use std::process::Stdio;
 
+use nix::sys::signal::Signal;
+
 use super::fixture::{Caller, Cluster, wait_until_ended};
 use crate::command::Outcome;
 
 /// Defines `remote WORD...`, which runs a command on the job's second host.
 const REMOTE: &str = r#"remote() { "$HYDRA_LAUNCHER_EXEC" "${PEERMON_HOSTS#*,}" "$@"; }"#;
+
+/// In a double-quoted argument of `remote`, this is the pid of that host's supervisor.
+const SUPERVISOR: &str = r"\$(cut -d ' ' -f 4 /proc/\$PPID/stat)";
 
 #[track_caller]
 fn run_on_two_hosts(cluster: &Cluster, options: &str, script: &str) -> Outcome {
@@ -96,4 +101,45 @@ fn copies_of_mpirun_are_refused() {
         assert!(outcome.code == Some(125) && outcome.stderr.contains("add --mpi"), "{outcome:?}");
     }
     assert_eq!(cluster.run("run -n 2", "[ $PEERMON_RANK = 9 ] && mpirun ./pi; true").code, Some(0));
+}
+
+/// The rank signals its own supervisor, and delays that host's report until the command has exited with 0.
+#[test]
+fn job_stopped_on_other_host_has_not_succeeded() {
+    let cluster = Cluster::start(&[0, 0]);
+    let rank = r#"trap 'touch stopped; sleep 2; exit' TERM; kill -s $1 $2; while :; do sleep 0.1; done"#;
+    fs::write(cluster.directory.path().join("rank"), rank).unwrap();
+    for (signal, code, message) in
+        [("TERM", 143, "was stopped on"), ("USR1", 143, "cancelled"), ("ALRM", 124, "time limit")]
+    {
+        let script = format!(
+            r#"trap '' TERM; rm -f stopped
+            "$HYDRA_LAUNCHER_EXEC" "${{PEERMON_HOSTS#*,}}" "cd '$PWD'; PMIX_RANK=1 exec sh rank {signal} {SUPERVISOR}" &
+            until [ -e stopped ]; do sleep 0.1; done; kill -s KILL $!"#
+        );
+        let outcome = run_on_two_hosts(&cluster, "--grace 30s", &script);
+        assert!(outcome.code == Some(code) && outcome.stderr.contains(message), "{signal}: {outcome:?}");
+    }
+}
+
+#[test]
+fn job_needs_a_report_from_each_host() {
+    let cluster = Cluster::start(&[0, 0]);
+    let rank = r#"trap "kill -s KILL $1" TERM; touch ready; while :; do sleep 0.1; done"#;
+    fs::write(cluster.directory.path().join("rank"), rank).unwrap();
+    let script = format!(
+        r#"remote "cd '$PWD'; exec sh rank {SUPERVISOR}" >/dev/null 2>&1 &
+        until [ -e ready ]; do sleep 0.1; done"#
+    );
+    let outcome = run_on_two_hosts(&cluster, "", &script);
+    assert!(outcome.code == Some(255) && outcome.stderr.contains("closed before the job ended"), "{outcome:?}");
+}
+
+#[test]
+fn interrupted_job_has_not_succeeded() {
+    let cluster = Cluster::start(&[0, 0]);
+    let mut job = cluster.spawn("run --mpi -n 2", "trap 'exit 0' TERM; echo ready; while :; do sleep 0.1; done");
+    job.first_line();
+    job.process.signal(Signal::SIGTERM);
+    assert_eq!(job.finish().code, Some(143));
 }
