@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::find_daemon::DaemonLocator;
-use super::mpi::{HelperCommand, HelperStatus, MpiLayout};
+use super::mpi::{HelperCommand, HelperStatus, MpiLayout, StopStep};
 use super::program_files::ProgramFile;
 use super::records::{HostProcess, JobRecord};
 use super::report::JobReport;
@@ -226,6 +226,8 @@ pub(super) enum ControlMessage {
     Resize(WindowSize),
     /// Answers a [`SupervisorMessage::HelperCommand`].
     HelperStatus(HelperStatus),
+    /// Every host of an MPI job has reported this step, or has ended.
+    StopStep(StopStep),
 }
 
 /// From the supervisor.
@@ -253,6 +255,8 @@ pub(super) enum SupervisorMessage {
     Ended(JobEnd),
     /// Only from the first host of an MPI job.
     HelperCommand(HelperCommand),
+    /// Only if [`MpiLayout::stops_in_steps`] is set.
+    StopStep(StopStep),
 }
 
 /// How a job ended on its host.

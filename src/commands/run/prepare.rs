@@ -92,7 +92,7 @@ fn plan_mpi_job(plan: &mut JobPlan) {
     let Resources { gpus, cpus, .. } = plan.request.resources;
     let slots = if gpus > 0 { gpus.into() } else { cpus.max(1) };
     plan.context.set_threads_per_rank((cpus / slots).max(1));
-    plan.spec.mpi = Some(MpiLayout { slots, hosts: Vec::new() });
+    plan.spec.mpi = Some(MpiLayout { slots, hosts: Vec::new(), stops_in_steps: true });
 
     // An MPI job has a shape of its own, because it cannot use hosts with an older peermon.
     plan.request.shape = !plan.request.shape;

@@ -8,7 +8,6 @@ use nix::sys::signal::Signal;
 
 use super::host_search::{GiveUp, HostSearch, SkippedHost};
 use super::liveness::{HostMonitor, Liveness};
-use super::mpi_links::MpiLinks;
 use super::plan::{JobPlan, PlacedJob};
 use super::ranks;
 use super::remote::{JobNotice, JobOutcome, RemoteJob};
@@ -201,7 +200,7 @@ fn run_single_host_job(
     let handle = job.handle();
     let is_committed = Cell::new(false);
     // Only a detached job reaches this closure. An ordinary job starts as soon as it is ready.
-    let outcome = wait_for_job(job, placed_job, monitor, console, None, |_, supervisor| {
+    let outcome = wait_for_job(job, placed_job, monitor, console, drop, |_, supervisor| {
         if observer.try_authorize_start(std::slice::from_ref(&placed_job.host), supervisor) {
             is_committed.set(true);
             handle.start(0);
@@ -215,13 +214,13 @@ fn run_single_host_job(
 }
 
 /// Waits for the end of a job and prints its notices. `on_ready` gets the port that a rank offers, and the supervisor
-/// that will keep a detached job. Only a job with `mpi_links` can start commands on other hosts.
+/// that will keep a detached job. `on_mpi_notice` gets what concerns the other hosts of an MPI job.
 pub(super) fn wait_for_job(
     job: RemoteJob,
     placed_job: &PlacedJob,
     monitor: &HostMonitor,
     console: &Console,
-    mpi_links: Option<&MpiLinks>,
+    on_mpi_notice: impl Fn(JobNotice),
     on_ready: impl Fn(Option<u16>, Option<HostProcess>),
 ) -> JobOutcome {
     let PlacedJob { host, spec, .. } = placed_job;
@@ -236,11 +235,7 @@ pub(super) fn wait_for_job(
         JobNotice::Owner(process) => owner = Some(process),
         JobNotice::Ready(port) => on_ready(port, owner.take()),
         JobNotice::Started => has_started = true,
-        JobNotice::HelperCommand(command) => {
-            if let Some(links) = mpi_links {
-                links.send(command);
-            }
-        }
+        JobNotice::HelperCommand(_) | JobNotice::StopStep(_) => on_mpi_notice(notice),
         // Drop a warning that a similar job has just had from this host. Warnings after the start concern this job
         // alone, and are always printed.
         JobNotice::Warning(text) if !has_started && placed_job.is_repeated(&text) => {}

@@ -18,15 +18,15 @@ use signal_hook::consts::SIGTERM;
 use super::foreground::{self, Attempt, LaunchObserver};
 use super::labelled::LabelledOutput;
 use super::liveness::HostMonitor;
-use super::mpi_links::MpiLinks;
+use super::mpi_links::{MpiLinks, StopBarrier};
 use super::plan::JobPlan;
-use super::remote::{JobHandle, JobOutcome};
+use super::remote::{JobHandle, JobNotice, JobOutcome};
 use super::signals::SignalRelay;
 use super::status::describe_signal;
 use super::streams::Streams;
 use crate::cli::console::Console;
 use crate::jobs::frames::{JobEnd, JobRole, STOPPED_EXIT_CODE};
-use crate::jobs::mpi::MpiHost;
+use crate::jobs::mpi::{MpiHost, StopStep};
 use crate::jobs::records::HostProcess;
 use crate::jobs::rendezvous;
 use crate::launch::reserve::attempts::Connection;
@@ -35,6 +35,8 @@ use crate::model::HostView;
 enum Event {
     /// A rank is ready to start. It reports the port (only rank 0), and the supervisor that will keep the job, if any.
     Ready(Option<u16>, Option<HostProcess>),
+    /// A host of an MPI job has come this far in stopping it.
+    StopStep(usize, StopStep),
     Finished(usize, JobOutcome),
     Signal(Signal),
 }
@@ -85,13 +87,19 @@ pub(super) fn run(
         let events = sender.clone();
         let monitor = Arc::clone(monitor);
         let console = plan.console.clone();
-        // Only the first host may start commands on the others.
-        let mpi_links = if rank == 0 { mpi_links.clone() } else { None };
+        let mpi_links = mpi_links.clone();
         thread::spawn(move || {
-            let outcome =
-                foreground::wait_for_job(job, &placed, &monitor, &console, mpi_links.as_ref(), |port, owner| {
-                    let _ = events.send(Event::Ready(port, owner));
-                });
+            let on_mpi_notice = |notice| match (notice, &mpi_links) {
+                // Only the first host may start commands on the others.
+                (JobNotice::HelperCommand(command), Some(links)) if rank == 0 => links.send(command),
+                (JobNotice::StopStep(step), Some(_)) => {
+                    let _ = events.send(Event::StopStep(rank, step));
+                }
+                _ => {}
+            };
+            let outcome = foreground::wait_for_job(job, &placed, &monitor, &console, on_mpi_notice, |port, owner| {
+                let _ = events.send(Event::Ready(port, owner));
+            });
             let outcome = output.finish().map_or_else(JobOutcome::StreamFailed, |()| outcome);
             let outcome = match outcome {
                 JobOutcome::Ended(JobEnd::Exited(STOPPED_EXIT_CODE)) if placed.spec.runs_mpi_helper() => {
@@ -127,9 +135,17 @@ fn supervise_ranks(
     let mut has_started = false;
     let mut is_stopping = false;
     let mut received_signal = None;
+    let mut stop_barrier = StopBarrier::new(jobs);
+    // The host of an MPI job that has begun to stop it unasked.
+    let mut stopping_host = None;
 
     while running_rank_count > 0 {
-        match events.recv().expect("the caller has a sender") {
+        let event = events.recv().expect("the caller has a sender");
+        if let (JobKind::Mpi, Event::Finished(rank, _)) = (kind, &event) {
+            stop_barrier.record(*rank, StopStep::RanksEnded);
+        }
+
+        match event {
             Event::Ready(offered_port, owner) => {
                 unready_rank_count -= 1;
                 port = port.or(offered_port);
@@ -154,6 +170,16 @@ fn supervise_ranks(
                 if unready_rank_count > 0 {
                     failures.insert(0, (0, JobOutcome::Cancelled(signal)));
                 }
+            }
+            Event::StopStep(rank, step) => {
+                if !is_stopping {
+                    is_stopping = true;
+                    stopping_host = Some(rank);
+                    for (_, job) in jobs.iter().enumerate().filter(|(other, _)| *other != rank) {
+                        job.stop(Signal::SIGTERM);
+                    }
+                }
+                stop_barrier.record(rank, step);
             }
             // `mpirun` may exit with 0 although the signal has stopped its ranks.
             Event::Finished(0, JobOutcome::Ended(JobEnd::Exited(0) | JobEnd::Signalled(SIGTERM)))
@@ -180,6 +206,7 @@ fn supervise_ranks(
                     JobOutcome::Ended(JobEnd::TimeLimit) | JobOutcome::RanksStopped => {
                         failures.insert(0, (rank, outcome));
                     }
+                    _ if stopping_host == Some(rank) => failures.insert(0, (rank, outcome)),
                     _ => failures.push((rank, outcome)),
                 }
             }

@@ -87,6 +87,7 @@ impl SupervisorMessageReader {
                 }
                 SupervisorMessage::Leaving(reason) => notify(JobNotice::Leaving(reason)),
                 SupervisorMessage::HelperCommand(command) => notify(JobNotice::HelperCommand(command)),
+                SupervisorMessage::StopStep(step) => notify(JobNotice::StopStep(step)),
                 SupervisorMessage::Usage(usage) => {
                     let mut total = RANK_USAGE.lock().expect("a panic ends the process");
                     *total = Some(total.map_or(usage, |total| total.combine(usage)));

@@ -26,7 +26,7 @@ use super::trust::Distrust;
 use crate::jobs::frames::{
     self, ControlMessage, HEARTBEAT_INTERVAL, JobEnd, JobRole, JobSpec, WindowSize, WorkerStopReason,
 };
-use crate::jobs::mpi::{HelperCommand, HelperStatus};
+use crate::jobs::mpi::{HelperCommand, HelperStatus, StopStep};
 use crate::jobs::records::HostProcess;
 use crate::launch::ssh::login_error::LoginError;
 use crate::model::Timestamp;
@@ -81,6 +81,8 @@ pub(crate) enum JobNotice {
     Leaving(WorkerStopReason),
     /// MPI wants to run a command on another of the job's hosts.
     HelperCommand(HelperCommand),
+    /// The host has come this far in stopping an MPI job.
+    StopStep(StopStep),
 }
 
 /// The result of [`RemoteJob::wait`].
@@ -172,6 +174,11 @@ impl JobHandle {
     /// Answers a [`JobNotice::HelperCommand`].
     pub(super) fn send_helper_status(&self, status: HelperStatus) {
         let _ = self.0.send(Event::Send(ControlMessage::HelperStatus(status)));
+    }
+
+    /// Answers a [`JobNotice::StopStep`] once all hosts have reached that step.
+    pub(super) fn confirm_stop_step(&self, step: StopStep) {
+        let _ = self.0.send(Event::Send(ControlMessage::StopStep(step)));
     }
 
     /// Withdraws a worker.

@@ -195,6 +195,7 @@ pub(crate) fn print_notice(notice: &JobNotice, host: &HostName, spec: &JobSpec, 
         | JobNotice::Owner(_)
         | JobNotice::Ready(_)
         | JobNotice::Started
+        | JobNotice::StopStep(_)
         | JobNotice::Leaving(_) => {}
     }
 }

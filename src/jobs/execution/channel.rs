@@ -18,6 +18,7 @@ use crate::jobs::frames::{
     WorkerStopReason,
 };
 use crate::jobs::log;
+use crate::jobs::mpi::StopStep;
 use crate::jobs::mpi::server::MpiEvent;
 use crate::os::process::background;
 use crate::os::stdout::UnbufferedStdout;
@@ -46,6 +47,8 @@ pub(super) enum Event {
     /// The job is a worker of `peermon workers`, and must stop for this reason.
     Withdraw(WorkerStopReason),
     Mpi(MpiEvent),
+    /// All hosts of an MPI job have reached this step.
+    StopStep(StopStep),
     OutputClosed,
     /// The holder has released the job's resources, because its GPUs have been idle since the command ended.
     IdleTimeout,
@@ -165,6 +168,9 @@ pub(super) fn read_control_messages(input: &Sender<Option<ByteBuf>>, events: &Se
             }
             ControlMessage::HelperStatus(status) => {
                 let _ = events.send(Event::Mpi(MpiEvent::Status(status)));
+            }
+            ControlMessage::StopStep(step) => {
+                let _ = events.send(Event::StopStep(step));
             }
             ControlMessage::Retire => {
                 let _ = events.send(Event::Withdraw(WorkerStopReason::Scaled));

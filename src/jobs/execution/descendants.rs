@@ -79,8 +79,12 @@ impl Descendants {
     /// The running processes in `scope`.
     pub fn running_processes_in_scope(&self, scope: ProcessScope) -> Vec<Stat> {
         let mut found = self.tree.running_processes();
-        found.retain(|stat| scope == ProcessScope::All || has_file_open(stat.pid, &self.output_stream_paths));
+        found.retain(|stat| self.is_in_scope(stat, scope));
         found
+    }
+
+    fn is_in_scope(&self, stat: &Stat, scope: ProcessScope) -> bool {
+        scope == ProcessScope::All || has_file_open(stat.pid, &self.output_stream_paths)
     }
 
     /// Names the processes that have the job's output open, oldest first. Returns `None` if there are none.
@@ -97,10 +101,14 @@ impl Descendants {
         }
     }
 
-    /// Whether a process in `scope` is left. It scans twice, because one pass can miss a process whose parent exits
-    /// meanwhile.
+    /// Whether a process in `scope` is left.
     pub fn is_running(&self, scope: ProcessScope) -> bool {
-        !self.running_processes_in_scope(scope).is_empty() || !self.running_processes_in_scope(scope).is_empty()
+        self.has_process(|stat| self.is_in_scope(stat, scope))
+    }
+
+    /// Scans twice, because one pass can miss a process whose parent exits meanwhile.
+    pub fn has_process(&self, is_wanted: impl Fn(&Stat) -> bool) -> bool {
+        self.tree.running_processes().iter().any(&is_wanted) || self.tree.running_processes().iter().any(&is_wanted)
     }
 
     /// Errors are ignored, because any process may already have ended.

@@ -16,6 +16,7 @@ mod hold;
 pub mod holder;
 mod host_watch;
 mod job_pipe;
+mod mpi_stop;
 mod oom;
 mod priority;
 pub(super) mod processes;

@@ -205,8 +205,18 @@ pub(super) fn has_file_open(pid: i32, targets: &[PathBuf]) -> bool {
 }
 
 fn has_env_entry(pid: i32, assignment: &str) -> bool {
+    any_env_entry(pid, |entry| entry == assignment.as_bytes())
+}
+
+/// Whether the process was started with one of these variables.
+pub(super) fn has_env_variable(pid: i32, names: &[&str]) -> bool {
+    let is_named = |entry: &[u8], name: &str| entry.split(|byte| *byte == b'=').next() == Some(name.as_bytes());
+    any_env_entry(pid, |entry| names.iter().any(|name| is_named(entry, name)))
+}
+
+fn any_env_entry(pid: i32, is_wanted: impl Fn(&[u8]) -> bool) -> bool {
     let variables = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
-    variables.split(|byte| *byte == 0).any(|variable| variable == assignment.as_bytes())
+    variables.split(|byte| *byte == 0).any(is_wanted)
 }
 
 fn running_processes() -> impl Iterator<Item = Stat> {

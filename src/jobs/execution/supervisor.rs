@@ -30,6 +30,7 @@ use super::channel::{self, Event, send_to_caller, spawn_event_thread};
 use super::descendants::{Descendants, ProcessScope, has_children, reap_child};
 use super::detach::{DetachedJob, StartFailureReport, Termination};
 use super::ending::{IDLE_TIMEOUT_SIGNAL, KILL_TIMEOUT, TIME_LIMIT_SIGNAL};
+use super::mpi_stop::{MpiStop, MpiStopProgress};
 use super::oom::{self, OomWatch};
 use super::priority::JobPriority;
 use super::setup::{self, StartedJob, Streams};
@@ -42,6 +43,7 @@ use crate::jobs::frames::{
     SupervisorMessage, WorkerStopReason,
 };
 use crate::jobs::log;
+use crate::jobs::mpi::StopStep;
 use crate::jobs::mpi::server::MpiServer;
 use crate::jobs::records::JobStore;
 use crate::jobs::report::{CONTAINER_WARNING, Intervention, JobReport};
@@ -250,7 +252,7 @@ fn build_retire_command(command_line: &OsStr, variables: Vec<(OsString, OsString
 }
 
 /// A success normally goes from `Running` straight to `Done`. If processes must be ended, the job passes through
-/// `Stopping`, possibly after `Closing` or `Retiring`.
+/// `Stopping`, possibly after `Closing`, `Retiring` or `StoppingMpi`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum JobPhase {
     /// The command is running, or has ended and left processes that still write to its output.
@@ -265,6 +267,11 @@ enum JobPhase {
     Retiring {
         pid: Pid,
         deadline: Timestamp,
+    },
+    /// MPI's ranks are being stopped before the other processes.
+    StoppingMpi {
+        stop: MpiStop,
+        kill_at: Timestamp,
     },
     Stopping {
         scope: ProcessScope,
@@ -415,6 +422,17 @@ impl Supervisor {
                 self.warn(format!("--retire did not finish within {:?} (--grace)", self.spec.grace));
                 self.stop_processes(ProcessScope::All, Signal::SIGTERM);
             }
+            JobPhase::StoppingMpi { kill_at, .. } if kill_at <= now => {
+                self.phase = JobPhase::Stopping { scope: ProcessScope::All, kill_at };
+            }
+            JobPhase::StoppingMpi { ref mut stop, .. } => {
+                match stop.advance(now, &self.descendants, self.last_caller_frame_time.is_some()) {
+                    MpiStopProgress::Waiting => {}
+                    MpiStopProgress::RanksEnded => self.report(SupervisorMessage::StopStep(StopStep::RanksEnded)),
+                    // This is never `INT`, after which bash runs its next line if `mpirun` has exited by itself.
+                    MpiStopProgress::Finished => self.stop_processes(ProcessScope::All, Signal::SIGTERM),
+                }
+            }
             JobPhase::Stopping { scope, .. } if self.end.is_some() && !self.descendants.is_running(scope) => {
                 self.phase = JobPhase::Done;
             }
@@ -523,15 +541,20 @@ impl Supervisor {
                 } else {
                     self.warn("the job was cancelled".to_owned());
                 }
-                self.stop_processes(ProcessScope::All, Signal::SIGTERM);
+                self.stop_job(Signal::SIGTERM);
             }
             Ok(Event::Signal(signal)) => {
                 self.warn(format!("the job's supervisor received {signal}; ending the job"));
+                // The first host of an MPI job must learn of this before `mpirun` exits.
+                self.begin_mpi_stop();
                 thread::sleep(UNIT_SIGNAL_DELAY);
                 // If systemd has signalled all processes, send no second TERM. It would end the processes that the job
                 // has started to handle the first.
-                let signal = if self.descendants.were_all_signalled() { Signal::SIGCONT } else { Signal::SIGTERM };
-                self.stop_processes(ProcessScope::All, signal);
+                if self.descendants.were_all_signalled() {
+                    self.stop_processes(ProcessScope::All, Signal::SIGCONT);
+                } else {
+                    self.stop_job(Signal::SIGTERM);
+                }
             }
             Ok(Event::Resize(size)) => {
                 if let Some(master) = &self.terminal {
@@ -544,6 +567,11 @@ impl Supervisor {
                 Some(Err(reason)) => self.end_after_mpi_failure(reason),
                 Some(Ok(None)) | None => {}
             },
+            Ok(Event::StopStep(step)) => {
+                if let JobPhase::StoppingMpi { stop, .. } = &mut self.phase {
+                    stop.step_of_other_hosts = Some(step);
+                }
+            }
             Ok(Event::IdleTimeout) => self.end_after_idle_timeout(),
             Ok(Event::OutputClosed) => self.open_output_count -= 1,
             Ok(Event::ChildEnded(pid, end)) => self.handle_exit(pid, end),
@@ -558,7 +586,7 @@ impl Supervisor {
         if self.spec.runs_mpi_helper() && self.phase == JobPhase::Running {
             self.end_override = Some(JobEnd::Exited(0));
         }
-        self.stop_processes(ProcessScope::All, signal);
+        self.stop_job(signal);
     }
 
     fn stop_if_caller_is_gone(&mut self) {
@@ -568,18 +596,20 @@ impl Supervisor {
         }
         self.last_caller_frame_time =
             self.last_caller_frame_time.filter(|time| clock::now().since(*time) < self.spec.lost_after);
-        if self.last_caller_frame_time.is_none() && !matches!(self.phase, JobPhase::Stopping { .. }) {
+        if self.last_caller_frame_time.is_none()
+            && !matches!(self.phase, JobPhase::StoppingMpi { .. } | JobPhase::Stopping { .. })
+        {
             if self.spec.is_shell() {
                 // Closing the terminal hangs the shell up, as under ssh, and spares what was started with nohup.
                 self.phase = JobPhase::Done;
             } else {
-                self.stop_processes(ProcessScope::All, Signal::SIGTERM);
+                self.stop_job(Signal::SIGTERM);
             }
         }
     }
 
     /// If the command has ended by itself, the other processes of a worker or a failed rank are stopped at once. A
-    /// failed job on one host, and any MPI job, first gets a second for its output to close.
+    /// failed job on one host, and the command of an MPI job, first gets a second for its output to close.
     fn handle_exit(&mut self, child: Pid, end: JobEnd) {
         if matches!(self.phase, JobPhase::Retiring { pid, .. } if pid == child) {
             if let JobEnd::Exited(code @ 1..) = end {
@@ -608,6 +638,7 @@ impl Supervisor {
         match self.spec.role {
             _ if self.phase != JobPhase::Running => {}
             JobRole::Single if has_failed => self.wait_for_output_to_close(),
+            JobRole::Rank { .. } if self.spec.runs_mpi_helper() => self.stop_job(Signal::SIGTERM),
             JobRole::Rank { .. } if self.spec.mpi.is_some() => self.wait_for_output_to_close(),
             JobRole::Single if self.terminal.is_some() => self.phase = JobPhase::Done,
             JobRole::Rank { .. } if has_failed => self.stop_processes(ProcessScope::All, Signal::SIGTERM),
@@ -625,7 +656,7 @@ impl Supervisor {
     fn end_after_mpi_failure(&mut self, reason: String) {
         if self.phase == JobPhase::Running {
             self.end_override = Some(JobEnd::MpiFailed(reason));
-            self.stop_processes(ProcessScope::All, Signal::SIGTERM);
+            self.stop_job(Signal::SIGTERM);
         }
     }
 
@@ -639,7 +670,7 @@ impl Supervisor {
         if matches!(self.spec.role, JobRole::Worker { .. }) {
             self.stop_worker_gracefully(WorkerStopReason::TimeLimit);
         } else {
-            self.stop_processes(ProcessScope::All, Signal::SIGTERM);
+            self.stop_job(Signal::SIGTERM);
         }
     }
 
@@ -664,11 +695,40 @@ impl Supervisor {
         }
     }
 
+    /// Stops all processes, in steps if MPI is running.
+    fn stop_job(&mut self, signal: Signal) {
+        self.begin_mpi_stop();
+        match self.phase {
+            JobPhase::StoppingMpi { .. } => {}
+            // The hosts of an MPI job stop each other, and a second `TERM` would end what handles the first.
+            JobPhase::Stopping { .. } if self.spec.mpi.is_some() && signal == Signal::SIGTERM => {}
+            _ => self.stop_processes(ProcessScope::All, signal),
+        }
+    }
+
+    /// Takes the first step in stopping a running MPI job, and tells the caller.
+    fn begin_mpi_stop(&mut self) {
+        let stops_in_steps = self.spec.mpi.as_ref().is_some_and(|layout| layout.stops_in_steps);
+        if !stops_in_steps || self.phase != JobPhase::Running {
+            return;
+        }
+
+        let step = match MpiStop::begin(&self.spec, self.pid, &self.descendants) {
+            Some(stop) => {
+                self.phase = JobPhase::StoppingMpi { stop, kill_at: clock::now().after(self.spec.grace) };
+                StopStep::Begun
+            }
+            None => StopStep::RanksEnded,
+        };
+        self.report(SupervisorMessage::StopStep(step));
+    }
+
     /// Sends `signal`, and then `CONT` so that suspended processes can handle it. `KILL` follows after `--grace`, which
     /// a further call with the same scope does not extend.
     fn stop_processes(&mut self, scope: ProcessScope, signal: Signal) {
         let kill_at = match self.phase {
             JobPhase::Done => return,
+            JobPhase::StoppingMpi { kill_at, .. } => kill_at,
             JobPhase::Stopping { scope: current, kill_at } if current == scope => kill_at,
             _ => clock::now().after(self.spec.grace),
         };

@@ -30,6 +30,17 @@ pub(crate) struct MpiLayout {
     pub slots: u16,
     /// The job's hosts in order, or none until they are chosen.
     pub hosts: Vec<MpiHost>,
+    /// Whether the caller understands [`StopStep`]s. That of 3.1.0 does not, and its jobs are stopped like any other.
+    #[serde(default)]
+    pub stops_in_steps: bool,
+}
+
+/// How far a host has come in stopping an MPI job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum StopStep {
+    /// The script cannot run its next line any more.
+    Begun,
+    RanksEnded,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

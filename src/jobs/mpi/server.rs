@@ -197,7 +197,7 @@ fn reply(socket: &UnixStream, reply: &AgentReply) {
 }
 
 /// Lists addresses, so that MPI needs no name service. `separator` precedes the number of slots.
-fn host_file(MpiLayout { slots, hosts }: &MpiLayout, separator: &str) -> String {
+fn host_file(MpiLayout { slots, hosts, .. }: &MpiLayout, separator: &str) -> String {
     if hosts.len() == 1 {
         return format!("localhost{separator}{slots}\n");
     }

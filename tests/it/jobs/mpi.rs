@@ -143,3 +143,33 @@ fn interrupted_job_has_not_succeeded() {
     job.process.signal(Signal::SIGTERM);
     assert_eq!(job.finish().code, Some(143));
 }
+
+/// A copy of the shell stands in for Open MPI's `mpirun`, which would end the ranks at `TERM`.
+#[test]
+fn ranks_stop_before_mpirun_and_the_script() {
+    let cluster = Cluster::start(&[0, 0]);
+    let path = |name| cluster.directory.path().join(name);
+    let rank = r#"trap 'sleep $1; echo "saved $1" >>events; exit' TERM; touch ready.$1; while :; do sleep 0.1; done"#;
+    let launcher = r#"trap 'echo mpirun >>events; exit' TERM
+        PMIX_RANK=0 sh rank 0 & remote "cd '$PWD'; PMIX_RANK=1 exec sh rank 3" &
+        until [ -e ready.0 ] && [ -e ready.3 ]; do sleep 0.1; done; echo ready; while :; do sleep 0.1; done"#;
+    fs::write(path("rank"), rank).unwrap();
+    fs::write(path("launcher"), format!("{REMOTE}\n{launcher}")).unwrap();
+
+    let script = "cp /bin/sh orterun; ./orterun launcher; echo next line >>events";
+    let mut job = cluster.spawn("run --mpi -n 2 --grace 1h", script);
+    job.first_line();
+    job.process.signal(Signal::SIGTERM);
+    assert_eq!(job.finish().code, Some(143));
+    assert_eq!(fs::read_to_string(path("events")).unwrap(), "saved 0\nsaved 3\nmpirun\n");
+}
+
+#[test]
+fn rank_that_starts_during_the_stop_is_signalled() {
+    let cluster = Cluster::start(&[0]);
+    let script = "cp /bin/sh orterun; ./orterun -c 'echo ready; sleep 1; PMIX_RANK=0 sleep 600; true'";
+    let mut job = cluster.spawn("run --mpi --grace 1h", script);
+    job.first_line();
+    job.process.signal(Signal::SIGTERM);
+    assert_eq!(job.finish().code, Some(143));
+}

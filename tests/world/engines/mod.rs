@@ -125,6 +125,12 @@ fn workflow_open_mpi_5_runs_queued_jobs() {
 }
 
 #[test]
+fn workflow_open_mpi_5_ranks_get_the_grace_period() {
+    let bin = format!("{PYTHON_ENVS_DIR}/openmpi-5/bin");
+    crate::jobs::mpi::run(&format!("{bin}/mpirun"), &format!("OMPI_CC=cc check_grace {bin}/mpicc {bin}/mpirun"));
+}
+
+#[test]
 fn mpich_works_on_shared_hosts() {
     if !skip::unless_installed(&["/usr/bin/mpiexec.hydra"]) {
         run_on_network(&mpi_script("check_mpich"));

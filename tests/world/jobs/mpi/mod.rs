@@ -12,8 +12,9 @@ const MPICH: &str = "/usr/bin/mpirun.mpich";
 pub fn run(mpirun: &str, script: &str) {
     let mpi4py = format!("{PYTHON_ENVS_DIR}/mpi4py");
     if !skip::unless_installed(&[mpirun, &format!("{mpi4py}/installed")]) {
-        let source =
-            write_file_script("report.c", include_str!("report.c")) + &write_example_script("jobs.md", "--mpi");
+        let source = write_file_script("report.c", include_str!("report.c"))
+            + &write_file_script("save.c", include_str!("save.c"))
+            + &write_example_script("jobs.md", "--mpi");
         let functions = [include_str!("../detached.bash"), include_str!("scenarios.bash")].join("\n");
         run_on_network(&format!("{source}MPI4PY={mpi4py}\n{functions}\n{script}"));
     }
@@ -27,6 +28,16 @@ fn open_mpi_runs_queued_jobs() {
 #[test]
 fn mpich_runs_queued_jobs() {
     run(MPICH, &format!("check_mpi mpicc.mpich {MPICH} /usr/bin/hydra_pmi_proxy libmpich.so.12"));
+}
+
+#[test]
+fn open_mpi_ranks_get_the_grace_period() {
+    run(OPEN_MPI, &format!("check_grace mpicc.openmpi {OPEN_MPI}"));
+}
+
+#[test]
+fn mpich_ranks_get_the_grace_period() {
+    run(MPICH, &format!("check_grace mpicc.mpich {MPICH}"));
 }
 
 #[test]

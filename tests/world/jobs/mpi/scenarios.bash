@@ -137,6 +137,58 @@ check_mpi() {
     check_mistakes "$3"
 }
 
+# start_saving HOSTS: submits a job of ./save, whose script would remove the checkpoints. Its grace outlasts the test.
+start_saving() {
+    cat >save.sh <<'END'
+trap 'cat checkpoint.* | wc -l >count' EXIT
+echo $PEERMON_HOSTS >hosts
+timeout 1h mpirun ./save
+rm checkpoint.*
+END
+    submit --mpi -n "$1" --gpu 1 --grace 1h -- bash save.sh </dev/null >id
+    eventually has_ranks "$1"
+}
+
+# check_saved HOSTS STATE: the script's trap has seen all checkpoints, and its last line has not run.
+check_saved() {
+    eventually has_state 2 "$(<id)" "$2"
+    same "$(<count) $(cat checkpoint.* | wc -l) $(grep -o saved "peermon-$(<id).out" | wc -l)" "$1 $1 $1"
+    rm count checkpoint.*
+    check_all_freed
+}
+
+# reach_time_limit HOST: the signal is the holder's.
+reach_time_limit() { pkill -ALRM --ns "$(<"$LAB_DIR/$1/holder")" --nslist net -f 'peermon hold supervise$'; }
+
+# check_grace MPICC MPIRUN
+check_grace() {
+    local hosts
+    start_mpi_lab "$1" "$2"
+    "$1" -o save /tmp/save.c
+    for hosts in 3 1; do
+        start_saving $hosts
+        on 2 peermon cancel "$(<id)" || true
+        check_saved $hosts cancelled
+    done
+
+    # Each host has its own clock, so the last host's limit may come first.
+    start_saving 3
+    reach_time_limit "$(sed 's/.*node//' hosts)"
+    check_saved 3 timeout
+    start_saving 3
+    reach_time_limit "$(sed 's/^node//; s/,.*//' hosts)"
+    check_saved 3 timeout
+
+    # Ranks that ignore TERM are killed, and the script still does not go on.
+    on 2 env --default-signal=INT peermon run --mpi -n 3 --grace 3s -- \
+        bash -c 'mpirun env --ignore-signal=TERM ./hang; touch next' <&0 &
+    eventually has_ranks 3
+    kill -INT "$(pid_of 'peermon run --mpi')"
+    exits 137 '' wait $!
+    test ! -e next
+    check_all_freed
+}
+
 # MPICH's daemon gives up, but its mpirun would wait forever.
 check_firewall() {
     for host in 3 4 5; do
