@@ -135,7 +135,7 @@ impl JobSpec {
     }
 }
 
-/// The caller's umask and soft resource limits.
+/// The umask and soft resource limits of the caller, or of `mpirun`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ProcessSettings {
     pub umask: u32,

@@ -22,6 +22,7 @@ pub mod lookup;
 pub mod mpi;
 mod named_files;
 mod paths;
+mod process_settings;
 pub(crate) mod program_files;
 pub mod records;
 mod rendezvous;

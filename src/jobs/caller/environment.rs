@@ -8,9 +8,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs, io};
 
-use nix::sys::resource::{Resource, getrlimit};
-use nix::sys::stat::{Mode, umask};
-
 use crate::cli::exit::{Exit, Failure};
 use crate::jobs::frames::ProcessSettings;
 use crate::jobs::mpi;
@@ -181,16 +178,7 @@ impl CallerEnvironment {
             values.push((variable.name().into(), variable.value()?));
         }
 
-        // The mask can be read only by changing it.
-        let mask = umask(Mode::all());
-        umask(mask);
-        let limit = |resource| getrlimit(resource).map_or(u64::MAX, |(soft, _)| soft);
-        let process = ProcessSettings {
-            umask: mask.bits(),
-            stack: limit(Resource::RLIMIT_STACK),
-            open_files: limit(Resource::RLIMIT_NOFILE),
-            core: limit(Resource::RLIMIT_CORE),
-        };
+        let process = ProcessSettings::current();
         Ok(Self { inherited_vars, requested: values, process, local: ProcessContext::current(), local_shortfall: None })
     }
 

@@ -13,9 +13,8 @@ use std::time::Duration;
 use std::{env, io};
 
 use crossbeam::channel::{Receiver, Sender};
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::sys::resource::Resource;
 use nix::sys::signal::Signal;
-use nix::sys::stat::{Mode, umask};
 use nix::unistd::{Pid, alarm};
 
 use super::channel::{Event, send_to_caller, spawn_event_thread, warn};
@@ -26,8 +25,9 @@ use super::priority::JobPriority;
 use super::takeover::{TakeoverError, take_over_reservation};
 use super::{containers, terminal};
 use crate::jobs::find_daemon::{DaemonLocator, FindDaemonError};
-use crate::jobs::frames::{JobEnd, JobRole, JobSpec, ProcessSettings, SupervisorMessage};
+use crate::jobs::frames::{JobEnd, JobRole, JobSpec, SupervisorMessage};
 use crate::jobs::mpi::server::MpiServer;
+use crate::jobs::process_settings::set_soft_limit;
 use crate::jobs::sweep::{RecentJob, RecentJobs};
 use crate::jobs::{kerberos, mpi, paths, program_files, rendezvous};
 use crate::launch::gpu_env::{self, GPU_SELECTOR_VARS};
@@ -104,7 +104,7 @@ pub(super) fn start(
     // independently and would be adopted too.
     nix::sys::prctl::set_child_subreaper(true).map_err(setup_error_mapper("become a subreaper"))?;
     if let Some(settings) = spec.process {
-        apply_process_settings(settings).map_err(setup_error_mapper("set the resource limits"))?;
+        settings.apply().map_err(setup_error_mapper("set the resource limits"))?;
     }
 
     let child = match priority.spawn(&mut command) {
@@ -358,17 +358,4 @@ fn fail_if_interrupted(event: &Event) -> Result<(), JobEnd> {
         Event::Disconnected => Err(JobEnd::SetupFailed("lost contact before the job started".to_owned())),
         _ => Ok(()),
     }
-}
-
-/// Changes this process, so that the job inherits the settings.
-fn apply_process_settings(settings: ProcessSettings) -> nix::Result<()> {
-    umask(Mode::from_bits_truncate(settings.umask));
-    set_soft_limit(Resource::RLIMIT_STACK, settings.stack)?;
-    set_soft_limit(Resource::RLIMIT_CORE, settings.core)?;
-    set_soft_limit(Resource::RLIMIT_NOFILE, settings.open_files)
-}
-
-fn set_soft_limit(resource: Resource, limit: u64) -> nix::Result<()> {
-    let (_, hard) = getrlimit(resource)?;
-    setrlimit(resource, limit.min(hard), hard)
 }

@@ -9,7 +9,7 @@ use std::{env, io, process};
 
 use serde::{Deserialize, Serialize};
 
-use crate::jobs::frames;
+use crate::jobs::frames::{self, ProcessSettings};
 
 /// The name of the link.
 pub const LINK_NAME: &str = "peermon-mpi-agent";
@@ -23,6 +23,8 @@ pub(crate) struct AgentRequest {
     pub(super) host: String,
     pub(super) line: OsString,
     pub(super) environment: Vec<(OsString, OsString)>,
+    #[serde(default)]
+    pub(super) process: Option<ProcessSettings>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -39,6 +41,7 @@ pub(crate) fn run(link: &Path, host: &str, words: &[OsString]) -> io::Result<()>
         host: host.to_owned(),
         line: words.join(" ".as_ref()),
         environment: env::vars_os().collect(),
+        process: Some(ProcessSettings::current()),
     };
     let server = UnixStream::connect(link.with_file_name(SOCKET_NAME))?;
     frames::write(&server, &request)?;

@@ -3,7 +3,7 @@
 
 use std::io;
 use std::os::unix::process::ExitStatusExt;
-use std::process::ExitStatus;
+use std::process::Child;
 
 use super::{HelperCommand, HelperStatus};
 use crate::cli::console::Console;
@@ -16,9 +16,11 @@ pub(crate) fn run(console: &Console) -> io::Result<()> {
         let command: HelperCommand = frames::read(io::stdin().lock())?;
         let console = console.clone();
 
+        let shell = spawn(&command);
+
         // A script may run several `mpirun`s at once.
         threads::spawn(move || {
-            let code = match execute(&command) {
+            let code = match shell.and_then(|mut shell| shell.wait()) {
                 Ok(status) => status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0)),
                 Err(error) => {
                     console.warn(format_args!("cannot start a shell for MPI: {error}"));
@@ -30,7 +32,12 @@ pub(crate) fn run(console: &Console) -> io::Result<()> {
     }
 }
 
-fn execute(command: &HelperCommand) -> io::Result<ExitStatus> {
+/// Only one thread may call this, because the shell inherits its umask and limits from the whole process.
+fn spawn(command: &HelperCommand) -> io::Result<Child> {
+    if let Some(settings) = command.process {
+        settings.apply()?;
+    }
+
     let mut shell = super::shell_command(&command.line);
     for (name, value) in &command.changed_variables {
         match value {
@@ -40,5 +47,5 @@ fn execute(command: &HelperCommand) -> io::Result<ExitStatus> {
     }
 
     // The helper's own output carries only frames. The ranks' output reaches `mpirun` through MPI.
-    shell.stdout(io::stderr()).status()
+    shell.stdout(io::stderr()).spawn()
 }

@@ -19,6 +19,7 @@ use std::process::{Command, Stdio};
 
 use serde::{Deserialize, Serialize};
 
+use super::frames::ProcessSettings;
 use super::paths;
 use crate::model::HostName;
 use crate::os::process::privileges;
@@ -58,6 +59,9 @@ pub(crate) struct HelperCommand {
     pub line: OsString,
     /// The variables that the job has set or, with `None`, removed since it started.
     pub changed_variables: Vec<(OsString, Option<OsString>)>,
+    /// The settings of `mpirun`. They are missing if a program of 3.1.0 has sent or relayed this.
+    #[serde(default)]
+    pub process: Option<ProcessSettings>,
 }
 
 /// The exit status of the [`HelperCommand`] with this id.

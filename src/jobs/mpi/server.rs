@@ -39,7 +39,7 @@ const LAUNCHER_EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) enum MpiEvent {
     /// MPI has called its agent, which waits at this socket.
-    Request(UnixStream, AgentRequest),
+    Request(UnixStream, Box<AgentRequest>),
     /// The command of an agent has ended on another host.
     Status(HelperStatus),
     /// `mpirun` keeps waiting for a daemon that has failed on this host.
@@ -106,7 +106,7 @@ impl MpiServer {
     /// Returns the command to send to another host, if any. An error must end the job, because MPICH would wait forever.
     pub fn handle_event(&mut self, event: MpiEvent) -> Result<Option<HelperCommand>, String> {
         match event {
-            MpiEvent::Request(socket, request) => self.handle_request(socket, request),
+            MpiEvent::Request(socket, request) => self.handle_request(socket, *request),
             MpiEvent::Status(status) => self.handle_status(status).map(|()| None),
             MpiEvent::LauncherStuck(host) => {
                 Err(format!("MPI has failed on {host}; the job's hosts must reach each other on all TCP ports"))
@@ -133,7 +133,7 @@ impl MpiServer {
         self.waiting_agents.insert(id, WaitingAgent { socket, host, launcher });
 
         let changed_variables = self.changed_variables(request.environment.into_iter().collect());
-        Ok(Some(HelperCommand { id, host_index, line: request.line, changed_variables }))
+        Ok(Some(HelperCommand { id, host_index, line: request.line, changed_variables, process: request.process }))
     }
 
     /// Returns the index of the requested host.

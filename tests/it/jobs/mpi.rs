@@ -173,3 +173,12 @@ fn rank_that_starts_during_the_stop_is_signalled() {
     job.process.signal(Signal::SIGTERM);
     assert_eq!(job.finish().code, Some(143));
 }
+
+#[test]
+fn ranks_get_the_umask_and_limits_of_mpirun() {
+    let cluster = Cluster::start(&[0, 0]);
+    let script = r#"umask 057; ulimit -s 3000; ulimit -n 300; ulimit -c 0
+        remote 'echo settings $(umask) $(ulimit -s) $(ulimit -n) $(ulimit -c)'"#;
+    let outcome = run_on_two_hosts(&cluster, "", script);
+    assert!(outcome.stderr.contains("settings 0057 3000 300 0\n"), "{outcome:?}");
+}
