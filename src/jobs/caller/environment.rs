@@ -51,17 +51,17 @@ const DISTRIBUTED_TRAINING_VARS: &str =
 /// Set in a job to the value of `--cpus`.
 const CPUS_VAR: &str = "PEERMON_CPUS";
 
-/// The variables that size the thread pools of common libraries. The flag is true if the library uses `OMP_NUM_THREADS`
-/// when its own variable is unset.
-const THREAD_COUNT_VARS: [(&str, bool); 7] = [
-    ("OMP_NUM_THREADS", false),
-    ("MKL_NUM_THREADS", true),
-    ("OPENBLAS_NUM_THREADS", true),
-    ("BLIS_NUM_THREADS", true),
-    ("NUMEXPR_NUM_THREADS", true),
-    ("NUMBA_NUM_THREADS", false),
-    ("RAYON_NUM_THREADS", false),
-];
+const OPENMP_THREADS_VAR: &str = "OMP_NUM_THREADS";
+
+/// The thread counts that peermon sets. Without `LOKY_MAX_CPU_COUNT`, joblib would give its workers the other variables
+/// with values for the whole host.
+const THREAD_COUNT_VARS: [&str; 4] =
+    [OPENMP_THREADS_VAR, "NUMBA_NUM_THREADS", "RAYON_NUM_THREADS", "LOKY_MAX_CPU_COUNT"];
+
+/// The thread counts of libraries that fall back to `OMP_NUM_THREADS`. Only the user sets these, because they would
+/// outrank a script's `export OMP_NUM_THREADS`.
+const OPENMP_OVERRIDE_VARS: [&str; 4] =
+    ["MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS", "BLIS_NUM_THREADS", "NUMEXPR_NUM_THREADS"];
 
 /// Prefix of the variables into which [`reexec_without_env_values`] moves values. With it they cannot affect peermon or ssh.
 const JOB_ENV_VAR_PREFIX: &str = "PEERMON_JOB_ENV_";
@@ -160,10 +160,10 @@ impl CallerEnvironment {
                 || matches_variable_list(ENCLOSING_JOB_VARS, name) && !is_mpi_setting
                 || overrides_training_vars && matches_variable_list(DISTRIBUTED_TRAINING_VARS, name))
         };
-        // A thread count that equals the enclosing job's `--cpus` is taken to be peermon's, and is not passed on.
+        // A thread count that equals the enclosing job's `--cpus` is taken to describe that job, and is not passed on.
         let enclosing_job_cpus = env::var_os(CPUS_VAR);
         let is_set_by_enclosing_job = |name: &OsStr, value: &OsString| {
-            let is_thread_count = THREAD_COUNT_VARS.iter().any(|(known, _)| name == *known);
+            let is_thread_count = THREAD_COUNT_VARS.iter().chain(&OPENMP_OVERRIDE_VARS).any(|known| name == *known);
             is_thread_count && enclosing_job_cpus.as_ref() == Some(value)
                 || mpi::variables::is_from_enclosing_job(name, value)
         };
@@ -203,14 +203,15 @@ impl CallerEnvironment {
 
     /// Limits each library to this many threads, unless the user has chosen its number.
     fn thread_count_variables(&self, threads: u16) -> Vec<(OsString, OsString)> {
-        let is_omp_num_threads_set = self.value(THREAD_COUNT_VARS[0].0.as_ref()).is_some();
+        let defaults = THREAD_COUNT_VARS.into_iter().filter(|name| self.value(name.as_ref()).is_none());
+        let mut counts: Vec<_> = defaults.map(|name| (name.into(), threads.to_string().into())).collect();
 
-        let counts = THREAD_COUNT_VARS.into_iter().filter_map(|(name, falls_back_to_openmp)| {
-            let follows_openmp = falls_back_to_openmp && is_omp_num_threads_set;
-            let default = || if follows_openmp { None } else { Some(threads.to_string().into()) };
-            Some((name.into(), self.value(name.as_ref()).cloned().or_else(default)?))
-        });
-        counts.collect()
+        for name in THREAD_COUNT_VARS.into_iter().chain(OPENMP_OVERRIDE_VARS) {
+            if let Some(value) = self.value(name.as_ref()) {
+                counts.push((name.into(), value.clone()));
+            }
+        }
+        counts
     }
 
     /// The value that the user has exported or given with `--env`.

@@ -47,18 +47,20 @@ fn invalid_job_options_are_explained() {
 #[test]
 fn cpus_option_sets_default_thread_count_variables() {
     let cluster = Cluster::start(&[0]);
-    let script = r#"echo "${OMP_NUM_THREADS--} ${MKL_NUM_THREADS--} ${RAYON_NUM_THREADS--} ${PEERMON_CPUS--}""#;
+    let script = r#"echo "${OMP_NUM_THREADS--} ${MKL_NUM_THREADS--} ${RAYON_NUM_THREADS--} ${LOKY_MAX_CPU_COUNT--} ${PEERMON_CPUS--}""#;
     let enclosing_job = [("PEERMON_CPUS", "7"), ("OMP_NUM_THREADS", "7"), ("MKL_NUM_THREADS", "5")];
     for (arguments, environment, expected) in [
-        ("run --cpus 2", &[][..], "2 2 2 2"),
-        ("run --cpus 2 --env MKL_NUM_THREADS=5", &[], "2 5 2 2"),
         // MKL follows OpenMP's variable unless its own is set.
-        ("run --cpus 1 --export minimal", &[("OMP_NUM_THREADS", "5")], "5 - 1 1"),
-        ("run --cpus 1", &enclosing_job, "1 5 1 1"),
-        ("run", &enclosing_job, "- 5 - -"),
+        ("run --cpus 2", &[][..], "2 - 2 2 2"),
+        ("run --cpus 2 --env MKL_NUM_THREADS=5", &[], "2 5 2 2 2"),
+        ("run --cpus 1 --export minimal", &[("OMP_NUM_THREADS", "5")], "5 - 1 1 1"),
+        ("run --cpus 1 --export minimal", &[("MKL_NUM_THREADS", "5")], "1 5 1 1 1"),
+        ("run --cpus 1", &enclosing_job, "1 5 1 1 1"),
+        ("run", &enclosing_job, "- 5 - - -"),
     ] {
         let mut command = cluster.shell(arguments, script);
         command.env_remove("OMP_NUM_THREADS").env_remove("MKL_NUM_THREADS").env_remove("RAYON_NUM_THREADS");
+        command.env_remove("LOKY_MAX_CPU_COUNT");
         let outcome = Caller::spawn(command.envs(environment.iter().copied())).finish();
         assert_eq!(outcome.stdout.trim_end(), expected, "{arguments}: {outcome:?}");
     }
