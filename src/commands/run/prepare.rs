@@ -2,6 +2,7 @@
 
 use std::env;
 use std::io::{self, IsTerminal};
+use std::num::NonZeroU16;
 use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -87,10 +88,12 @@ pub(crate) fn prepare_run<'a>(args: &RunArgs, console: &'a Console) -> Result<(J
     Ok((plan, launcher))
 }
 
-/// Gives each host one slot per GPU, or else per CPU, and divides its CPUs among the slots.
+/// Gives each host one slot per GPU, or else as many as it has CPUs for the ranks' threads. Its CPUs are divided among
+/// the slots.
 fn plan_mpi_job(plan: &mut JobPlan) {
     let Resources { gpus, cpus, .. } = plan.request.resources;
-    let slots = if gpus > 0 { gpus.into() } else { cpus.max(1) };
+    let threads = plan.context.requested_thread_count().map_or(1, NonZeroU16::get);
+    let slots = if gpus > 0 { gpus.into() } else { (cpus / threads).max(1) };
     plan.context.set_threads_per_rank((cpus / slots).max(1));
     plan.spec.mpi = Some(MpiLayout { slots, hosts: Vec::new(), stops_in_steps: true });
 

@@ -1,6 +1,7 @@
 //! The context that a job inherits from its caller: directory, environment variables, umask and resource limits.
 
 use std::ffi::{OsStr, OsString};
+use std::num::NonZeroU16;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
@@ -217,6 +218,12 @@ impl CallerEnvironment {
     /// The value that the user has exported or given with `--env`.
     fn value(&self, name: &OsStr) -> Option<&OsString> {
         self.inherited_vars.iter().chain(&self.requested).rfind(|(key, _)| key == name).map(|(_, value)| value)
+    }
+
+    /// The value of `--env OMP_NUM_THREADS`, if it is a positive number.
+    pub fn requested_thread_count(&self) -> Option<NonZeroU16> {
+        let (_, value) = self.requested.iter().rfind(|(name, _)| name == OPENMP_THREADS_VAR)?;
+        value.to_str()?.parse().ok()
     }
 
     /// Replaces the default thread counts of an MPI job, whose ranks share each host's CPUs.

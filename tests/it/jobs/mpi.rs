@@ -37,6 +37,11 @@ fn slots_and_threads_follow_the_reservation() {
         ("--gpu 2", "localhost:2 1\n"),
         ("--gpu 2 --cpus 1", "localhost:2 1\n"),
         ("--env OMP_NUM_THREADS=5", "localhost:1 5\n"),
+        ("--cpus 2", "localhost:2 1\n"),
+        ("--cpus 2 --env OMP_NUM_THREADS=2", "localhost:1 2\n"),
+        ("--cpus 2 --env OMP_NUM_THREADS=5", "localhost:1 5\n"),
+        ("--cpus 2 --env OMP_NUM_THREADS=0", "localhost:2 0\n"),
+        ("--cpus 2 --env OMP_NUM_THREADS=2 --gpu 2", "localhost:2 2\n"),
     ] {
         let outcome =
             cluster.run(&format!("run --mpi {options}"), r#"echo $(cat "$HYDRA_HOST_FILE") $OMP_NUM_THREADS"#);

@@ -51,6 +51,7 @@ check_slots() {
     same "$(counted on 2 timeout 120 bash /tmp/example)" "$(on_each_host 2 6)"
     same "$(counted mpi -n 3 --cpus 2 -- mpirun ./report OMP_NUM_THREADS)" "$(on_each_host 2 6 1)"
     same "$(OMP_NUM_THREADS=3 counted mpi -n 3 -- mpirun ./report OMP_NUM_THREADS)" "$(on_each_host 1 3 3)"
+    same "$(counted mpi -n 3 --cpus 2 --env OMP_NUM_THREADS=2 -- mpirun -np 3 ./report OMP_NUM_THREADS)" "$(on_each_host 1 3 2)"
     same "$(counted mpi --cpus 2 --where 'name == node4' -- mpirun ./report)" '2 2 node4'
 
     # With GPU 0 of host 4 taken, the hosts' GPUs differ.
