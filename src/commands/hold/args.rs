@@ -88,7 +88,7 @@ pub enum HoldStep {
     MpiAgent {
         /// The link by which MPI has called this program
         link: PathBuf,
-        /// The host's address or name
+        /// The host's address or name, or the first of ssh's options
         host: String,
         /// The words of a shell command
         words: Vec<OsString>,

@@ -1,5 +1,5 @@
-//! The *agent*: the program that MPI calls instead of ssh, as `AGENT HOST WORD...`. It is a link to peermon, beside the
-//! socket of the job's [`server`](super::server).
+//! The *agent*: the program that MPI calls instead of ssh, as `AGENT [OPTION...] HOST WORD...`. It is a link to peermon,
+//! beside the socket of the job's [`server`](super::server).
 
 use std::ffi::OsString;
 use std::os::unix::net::UnixStream;
@@ -20,6 +20,7 @@ pub(super) const SOCKET_NAME: &str = "socket";
 pub(crate) struct AgentRequest {
     /// The `mpirun` that has called the agent.
     pub(super) launcher_pid: u32,
+    /// The first argument. If it is an option, the host is among the words of `line`, and only the server can find it.
     pub(super) host: String,
     pub(super) line: OsString,
     pub(super) environment: Vec<(OsString, OsString)>,
@@ -29,7 +30,9 @@ pub(crate) struct AgentRequest {
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum AgentReply {
-    /// The host is the agent's own, which MPI has not recognised.
+    /// The host is the agent's own, which MPI has not recognised. This is the line without ssh's options and the host.
+    Run(OsString),
+    /// The same for the whole line, from the server of a job that 3.1.0 has started.
     RunHere,
     Exited(i32),
 }
@@ -47,6 +50,7 @@ pub(crate) fn run(link: &Path, host: &str, words: &[OsString]) -> io::Result<()>
     frames::write(&server, &request)?;
 
     match frames::read(&server)? {
+        AgentReply::Run(line) => Err(super::shell_command(&line).exec()),
         AgentReply::RunHere => Err(super::shell_command(&request.line).exec()),
         AgentReply::Exited(code) => process::exit(code),
     }

@@ -3,8 +3,9 @@
 //! Its socket is in a directory that only the job's owner can enter, so no other user can start a process in the job.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs::{self, DirBuilder, File};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, symlink};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
@@ -115,15 +116,15 @@ impl MpiServer {
     }
 
     fn handle_request(&mut self, socket: UnixStream, request: AgentRequest) -> Result<Option<HelperCommand>, String> {
-        let host_index = match self.check_request(&request) {
-            Ok(index) => index,
+        let (host_index, line) = match self.check_request(&request) {
+            Ok(target) => target,
             Err(reason) => {
                 reply(&socket, &AgentReply::Exited(EXIT_SSH_FAILED));
                 return Err(reason);
             }
         };
         if host_index == 0 {
-            reply(&socket, &AgentReply::RunHere);
+            reply(&socket, &AgentReply::Run(line));
             return Ok(None);
         }
 
@@ -133,19 +134,31 @@ impl MpiServer {
         self.waiting_agents.insert(id, WaitingAgent { socket, host, launcher });
 
         let changed_variables = self.changed_variables(request.environment.into_iter().collect());
-        Ok(Some(HelperCommand { id, host_index, line: request.line, changed_variables, process: request.process }))
+        Ok(Some(HelperCommand { id, host_index, line, changed_variables, process: request.process }))
     }
 
-    /// Returns the index of the requested host.
-    fn check_request(&self, AgentRequest { host, line, .. }: &AgentRequest) -> Result<usize, String> {
+    /// Returns the index of the requested host, and the command to run there.
+    fn check_request(&self, AgentRequest { host, line, .. }: &AgentRequest) -> Result<(usize, OsString), String> {
         if line.to_string_lossy().contains(INTEL_MPI_DAEMON) {
             return Err("Intel MPI does not work with --mpi; give it a host file from 'peermon mpigen'".to_owned());
         }
 
-        self.find_host(host).ok_or_else(|| {
+        let (target, host) = if host.starts_with('-') {
+            (self.split_at_host(line), "another host")
+        } else {
+            (self.find_host(host).map(|index| (index, line.clone())), host.as_str())
+        };
+        target.ok_or_else(|| {
             let names = fold_with_domains(self.layout.hosts.iter().map(|host| host.name.as_str()));
             format!("MPI tried to use {host}, but the job has only {names}; give mpirun no hosts")
         })
+    }
+
+    /// Skips ssh's options, which have no use here. Returns the first of the job's hosts in `line`, and what follows it.
+    fn split_at_host(&self, line: &OsStr) -> Option<(usize, OsString)> {
+        let mut words = line.as_bytes().split(|byte| *byte == b' ').map(OsStr::from_bytes);
+        let index = words.find_map(|word| self.find_host(word.to_str()?))?;
+        Some((index, words.collect::<Vec<_>>().join(" ".as_ref())))
     }
 
     fn handle_status(&mut self, HelperStatus { id, code }: HelperStatus) -> Result<(), String> {

@@ -66,6 +66,8 @@ fn foreign_host_or_unusable_mpi_fails_the_job() {
     let cluster = Cluster::start(&[0, 0]);
     for (call, message) in [
         (r#""$HYDRA_LAUNCHER_EXEC" node9 true"#, "MPI tried to use node9"),
+        (r#""$HYDRA_LAUNCHER_EXEC" node9 echo node1"#, "MPI tried to use node9"),
+        (r#""$HYDRA_LAUNCHER_EXEC" -p 22 node9 true"#, "MPI tried to use another host"),
         ("remote no-daemon", "MPI cannot start on"),
         ("remote /opt/intel/bin/hydra_bstrap_proxy", "Intel MPI"),
     ] {
@@ -186,4 +188,14 @@ fn ranks_get_the_umask_and_limits_of_mpirun() {
         remote 'echo settings $(umask) $(ulimit -s) $(ulimit -n) $(ulimit -c)'"#;
     let outcome = run_on_two_hosts(&cluster, "", script);
     assert!(outcome.stderr.contains("settings 0057 3000 300 0\n"), "{outcome:?}");
+}
+
+#[test]
+fn agent_skips_ssh_options() {
+    let cluster = Cluster::start(&[0, 0]);
+    let script = r#"for host in ${PEERMON_HOSTS%,*} ${PEERMON_HOSTS#*,}; do
+        "$HYDRA_LAUNCHER_EXEC" -x -p 22 $host echo '"rank  $PEERMON_RANK"' node1 '>&2'; done"#;
+    let outcome = run_on_two_hosts(&cluster, "", script);
+    assert_eq!(outcome.code, Some(0), "{outcome:?}");
+    assert!(outcome.stderr.contains("rank  0 node1\n") && outcome.stderr.contains("rank  1 node1\n"), "{outcome:?}");
 }
