@@ -62,7 +62,14 @@ pub(crate) fn for_network(layout: &MpiLayout, address: IpAddr, settings: &MpiSet
     if !settings.mentions(&["btl_tcp_if_"]) {
         let others: Vec<IpAddr> =
             local_addresses().iter().map(|local| local.address).filter(|other| *other != address).collect();
-        variables.push(("OMPI_MCA_btl_tcp_if_include".into(), covering_subnets(&addresses, &others).into()));
+        let subnets = OsString::from(covering_subnets(&addresses, &others));
+        variables.push(("OMPI_MCA_btl_tcp_if_include".into(), subnets.clone()));
+
+        // The daemons would otherwise try each interface in turn, and wait minutes for one that a firewall blocks.
+        if !settings.mentions(&["oob_tcp_if_", "prte_if_"]) {
+            variables.push(("OMPI_MCA_oob_tcp_if_include".into(), subnets.clone()));
+            variables.push(("PRTE_MCA_prte_if_include".into(), subnets));
+        }
     }
 
     // MPICH uses UCX. Naming an interface would also turn RDMA off, so a host that has it is left alone.

@@ -131,6 +131,13 @@ fn workflow_open_mpi_5_ranks_get_the_grace_period() {
 }
 
 #[test]
+fn workflow_open_mpi_5_avoids_a_blocked_interface() {
+    let bin = format!("{PYTHON_ENVS_DIR}/openmpi-5/bin");
+    let script = format!("OMPI_CC=cc check_blocked_interface {bin}/mpicc {bin}/mpirun");
+    crate::jobs::mpi::run(&format!("{bin}/mpirun"), &script);
+}
+
+#[test]
 fn mpich_works_on_shared_hosts() {
     if !skip::unless_installed(&["/usr/bin/mpiexec.hydra"]) {
         run_on_network(&mpi_script("check_mpich"));

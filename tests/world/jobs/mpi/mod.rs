@@ -41,6 +41,11 @@ fn mpich_ranks_get_the_grace_period() {
 }
 
 #[test]
+fn open_mpi_avoids_a_blocked_interface() {
+    run(OPEN_MPI, &format!("check_blocked_interface mpicc.openmpi {OPEN_MPI}"));
+}
+
+#[test]
 fn firewall_or_dead_host_ends_the_job() {
     run(MPICH, &format!("start_mpi_lab mpicc.mpich {MPICH}; check_firewall; remove_firewall; check_dead_host"));
 }

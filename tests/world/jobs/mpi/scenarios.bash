@@ -201,6 +201,24 @@ check_firewall() {
 
 remove_firewall() { for host in 3 4 5; do on $host nft delete table ip lab; done; }
 
+# check_blocked_interface MPICC MPIRUN: each host's first interface is on a network that drops everything.
+check_blocked_interface() {
+    eval "plain_$(declare -f create_namespaces)"
+    # shellcheck disable=SC2317 # create_host calls it
+    create_namespaces() {
+        local host
+        plain_create_namespaces "$@"
+        create_bridge "$1" blocked0 "10.66.0.$1"
+        on "$1" ip link add blocked1 up master blocked0 type veth peer name blocked2
+        on "$1" ip link set blocked2 up
+        # With a known neighbour, a connection waits instead of failing.
+        for host in 3 4 5; do on "$1" ip neighbour add "10.66.0.$host" lladdr 02:00:00:00:00:99 dev blocked0; done
+    }
+    start_mpi_lab "$1" "$2"
+    same "$(counted mpi -n 3 -- mpirun ./report)" "$(on_each_host 1 3)"
+    same "$(OMPI_MCA_oob_tcp_if_exclude=blocked0 mpi -n 2 -- sh -c 'echo ${OMPI_MCA_oob_tcp_if_include-unset}')" unset
+}
+
 check_dead_host() {
     submit --mpi -n 3 --gpu 2 --lost-after 5s -- sh -c 'echo $PEERMON_HOSTS >hosts; mpirun ./hang' </dev/null >id
     eventually has_ranks 6
