@@ -96,11 +96,14 @@ impl MpiServer {
         }
 
         let path = &self.directory.path;
-        let launcher_variables = variables::for_launcher(&LauncherFiles {
-            agent: &path.join(agent::LINK_NAME),
-            open_mpi_hosts: &path.join(OPEN_MPI_HOST_FILE),
-            mpich_hosts: &path.join(MPICH_HOST_FILE),
-        });
+        let launcher_variables = variables::for_launcher(
+            &self.layout,
+            &LauncherFiles {
+                agent: &path.join(agent::LINK_NAME),
+                open_mpi_hosts: &path.join(OPEN_MPI_HOST_FILE),
+                mpich_hosts: &path.join(MPICH_HOST_FILE),
+            },
+        );
         command.envs(variables::with_copies(launcher_variables));
     }
 

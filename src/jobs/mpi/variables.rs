@@ -23,12 +23,12 @@ pub(super) struct LauncherFiles<'a> {
 }
 
 /// The variables that make `mpirun` start its ranks in the job's slots. They override the user's.
-pub(super) fn for_launcher(files: &LauncherFiles<'_>) -> Vec<(OsString, OsString)> {
+pub(super) fn for_launcher(layout: &MpiLayout, files: &LauncherFiles<'_>) -> Vec<(OsString, OsString)> {
     // Open MPI 4 hangs if the agent's first word is missing on another host, which the link is.
     let mut open_mpi_agent = OsString::from("/usr/bin/env ");
     open_mpi_agent.push(files.agent);
 
-    let variables: &[(&str, &OsStr)] = &[
+    let mut variables: Vec<(&str, &OsStr)> = vec![
         // Open MPI 4. Only the first host has an agent, so daemons must not start each other in a tree.
         ("OMPI_MCA_orte_default_hostfile", files.open_mpi_hosts.as_ref()),
         ("OMPI_MCA_plm_rsh_agent", &open_mpi_agent),
@@ -43,9 +43,12 @@ pub(super) fn for_launcher(files: &LauncherFiles<'_>) -> Vec<(OsString, OsString
         ("HYDRA_HOST_FILE", files.mpich_hosts.as_ref()),
         ("HYDRA_LAUNCHER", "rsh".as_ref()),
         ("HYDRA_LAUNCHER_EXEC", files.agent.as_ref()),
-        // Without this, every rank would get the first host's variables, which select that host's GPUs.
-        ("HYDRA_ENV", "none".as_ref()),
     ];
+    // Without this, every rank would get the first host's variables, which select that host's GPUs. One host does
+    // without it, because it makes `MPI_Comm_spawn` crash in MPICH 5.
+    if layout.hosts.len() > 1 {
+        variables.push(("HYDRA_ENV", "none".as_ref()));
+    }
     variables.iter().map(|(name, value)| (name.into(), value.into())).collect()
 }
 

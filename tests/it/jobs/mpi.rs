@@ -199,3 +199,11 @@ fn agent_skips_ssh_options() {
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
     assert!(outcome.stderr.contains("rank  0 node1\n") && outcome.stderr.contains("rank  1 node1\n"), "{outcome:?}");
 }
+
+#[test]
+fn hydra_env_is_set_only_for_several_hosts() {
+    let cluster = Cluster::start(&[0, 0]);
+    let script = "echo ${HYDRA_ENV-unset}";
+    assert_eq!(cluster.run("run --mpi", script).stdout, "unset\n");
+    assert_eq!(run_on_two_hosts(&cluster, "", script).stdout, "none\n");
+}
