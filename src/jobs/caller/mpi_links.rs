@@ -2,6 +2,8 @@
 //! exit statuses back. It also keeps the hosts in step while the job is stopped. See [`crate::jobs::mpi`].
 
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crossbeam::channel::{self, Receiver, Sender};
 
@@ -12,18 +14,27 @@ use crate::jobs::frames;
 use crate::jobs::mpi::{HelperCommand, StopStep};
 use crate::os::threads;
 
-/// A queue of commands for each host, in the order of the hosts. The first host's is unused.
 #[derive(Clone)]
-pub(super) struct MpiLinks(Vec<(Sender<HelperCommand>, Receiver<HelperCommand>)>);
+pub(super) struct MpiLinks {
+    /// A queue of commands for each host, in the order of the hosts. The first host's is unused.
+    queues: Vec<(Sender<HelperCommand>, Receiver<HelperCommand>)>,
+    has_carried_command: Arc<AtomicBool>,
+}
 
 impl MpiLinks {
     pub fn new(host_count: usize) -> Self {
-        Self((0..host_count).map(|_| channel::unbounded()).collect())
+        Self { queues: (0..host_count).map(|_| channel::unbounded()).collect(), has_carried_command: Arc::default() }
+    }
+
+    /// Whether the job has other hosts than the first, and has started nothing on them.
+    pub fn are_other_hosts_unused(&self) -> bool {
+        self.queues.len() > 1 && !self.has_carried_command.load(Ordering::Relaxed)
     }
 
     /// Queues a command of the first host. It never blocks, so that a silent host cannot delay a signal.
     pub fn send(&self, command: HelperCommand) {
-        if let Some((sender, _)) = self.0.get(command.host_index) {
+        if let Some((sender, _)) = self.queues.get(command.host_index) {
+            self.has_carried_command.store(true, Ordering::Relaxed);
             let _ = sender.send(command);
         }
     }
@@ -37,7 +48,7 @@ impl MpiLinks {
     /// The streams of a helper. Its input gets the commands for its host, and its output goes to `first_host`.
     pub fn helper_streams(&self, host_index: usize, first_host: JobHandle) -> io::Result<Streams> {
         let (input, command_writer) = io::pipe()?;
-        let commands = self.0[host_index].1.clone();
+        let commands = self.queues[host_index].1.clone();
         threads::spawn(move || commands.iter().try_for_each(|command| frames::write(&command_writer, &command)));
 
         let (status_reader, output) = io::pipe()?;

@@ -113,6 +113,13 @@ pub(super) fn run(
 
     let kind = if mpi_links.is_some() { JobKind::Mpi } else { JobKind::Copies };
     let (outcomes, is_committed) = supervise_ranks(kind, &jobs, &hosts, &events, observer, &plan.console);
+    let has_succeeded = matches!(outcomes[0].1, JobOutcome::Ended(JobEnd::Exited(0)));
+    if has_succeeded && mpi_links.is_some_and(|links| links.are_other_hosts_unused()) {
+        let host = &hosts[0].name;
+        plan.console
+            .warn(format_args!("the job used only {host}; start an MPI program with mpirun to use all its hosts"));
+    }
+
     let outcomes = outcomes.into_iter().map(|(rank, outcome)| (hosts[rank].clone(), outcome)).collect();
     Ok(Attempt { outcomes, is_committed })
 }

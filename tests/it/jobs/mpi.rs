@@ -207,3 +207,14 @@ fn hydra_env_is_set_only_for_several_hosts() {
     assert_eq!(cluster.run("run --mpi", script).stdout, "unset\n");
     assert_eq!(run_on_two_hosts(&cluster, "", script).stdout, "none\n");
 }
+
+#[test]
+fn success_without_other_hosts_names_mpirun() {
+    let cluster = Cluster::start(&[0, 0]);
+    for (options, script, expected) in
+        [("-n 2", "true", true), ("-n 2", "remote true", false), ("-n 2", "false", false), ("-n 1", "true", false)]
+    {
+        let outcome = cluster.run(&format!("run --mpi {options}"), &format!("{REMOTE}\n{script}"));
+        assert_eq!(outcome.stderr.contains("mpirun"), expected, "{options} {script}: {outcome:?}");
+    }
+}
