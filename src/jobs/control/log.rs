@@ -80,8 +80,8 @@ const ERROR_TRAILERS: &[&str] = &[
     "Execution halted",
 ];
 
-/// The last line with text in `range`, without colours or a progress bar's earlier states. Skips peermon's notices and
-/// `ERROR_TRAILERS`.
+/// The last line with a letter or digit in `range`, without colours or a progress bar's earlier states. Skips peermon's
+/// notices and `ERROR_TRAILERS`.
 pub(crate) fn last_line(path: &Path, range: Range<u64>) -> Option<String> {
     let offset = range.end.saturating_sub(BLOCK_BYTES).max(range.start);
     let mut bytes = Vec::new();
@@ -101,7 +101,8 @@ pub(crate) fn last_line(path: &Path, range: Range<u64>) -> Option<String> {
     };
 
     let text = String::from_utf8_lossy(&bytes);
-    let line = text.rsplit(['\n', '\r']).map(to_plain_text).find(|line| !line.is_empty() && !is_notice(line))?;
+    let mut lines = text.rsplit(['\n', '\r']).map(to_plain_text);
+    let line = lines.find(|line| line.contains(char::is_alphanumeric) && !is_notice(line))?;
     Some(line.chars().take(LAST_LINE_CHARS_MAX).collect())
 }
 
@@ -161,6 +162,7 @@ mod tests {
         for (text, expected) in [
             ("a\n\x1b[31mError:\x1b[0m\tno\x07 data\r\n\n", Some("Error: no data")),
             ("10%\r20%\x1b[K\npeermon: the job was cancelled\n", Some("20%")),
+            ("rank 0 exited on signal 11\n--------\n", Some("rank 0 exited on signal 11")),
             ("\x1b]0;title\x07\n", None),
         ] {
             fs::write(&file, text).unwrap();
