@@ -15,6 +15,13 @@ STOP_SECONDS = 10
 LEAD_SECONDS = 10
 NEVER = float("inf")
 FOREGROUND_STATES = {0: "done", 124: "timeout", 137: "lost", 143: "cancelled", 255: "lost"}
+# The faults that may leave an MPI job in each state. A foreground job exits with 143 at a shutdown, as if cancelled.
+MPI_FAULTS = {
+    "failed": ["shutdown", "power", "partition"],
+    "lost": ["shutdown", "power", "partition"],
+    "timeout": ["limit"],
+    "cancelled": ["cancel", "shutdown"],
+}
 
 
 @dataclass
@@ -144,6 +151,8 @@ class History:
                 self.jobs[name].cancel_confirmed = time
             case ["kill", role, host, boot_id, pid, user, _]:
                 self.faults.append(Fault(role, host, time, time + 1, boot_id, int(pid), user))
+            case ["stop", kind, host]:
+                self.faults.append(Fault(kind, host, time, time + 1))
             case ["fault", kind, target]:
                 self.faults.append(Fault(kind, target, time, NEVER))
             case ["power_off", _, boot_id]:
@@ -273,7 +282,19 @@ def lost_program_at_start(history, job):
     return job.status in (126, 127) and any(f.kind == "no_program" and abs(f.start - started) < 3 for f in history.faults)
 
 
+def was_mpi_job_disturbed(history: History, job: Job, kinds: list[str]) -> bool:
+    if "--mpi" not in job.options:
+        return False
+    hosts = {run.host for run in job.runs}
+    if len(hosts) < job.host_count:
+        hosts = set(GPUS)
+    since = job.start_record.get("at", job.submitted) - LEAD_SECONDS
+    return history.had(kinds, {job.origin, *hosts}, since, job.ended)
+
+
 def is_state_true(history, job):
+    if was_mpi_job_disturbed(history, job, MPI_FAULTS.get(job.state, [])):
+        return True
     statuses = [run.status for run in job.runs]
     match job.state:
         case "done":
@@ -307,6 +328,15 @@ def false_states(history):
             yield [job], f"ran on after it was {job.state}"
 
 
+def continued_scripts(history: History) -> Iterator[tuple[list[Job], str]]:
+    """A shutdown or a cut cable can end `mpirun` before the first host learns of it. Nothing else may."""
+    for name in read(history.lab / "last_lines").split():
+        job = history.jobs[name]
+        was_cut_off = any(run.status != 0 for run in job.runs)
+        if was_cut_off and not was_mpi_job_disturbed(history, job, MPI_FAULTS["lost"]):
+            yield [job], "ran its script's last line after its ranks were stopped"
+
+
 def had_no_usable_host(history, job):
     """Whether a host lacked the program or peermon, and too few others could be asked. That looks like a mistyped command."""
     rejections = ["no_program", "no_peermon"]
@@ -328,6 +358,8 @@ def failures_before_start(history):
         if not job.is_detached and had_no_usable_host(history, job):
             continue
         if not job.is_detached and history.had(["no_users"], [job.origin], job.ended - LEAD_SECONDS, job.ended):
+            continue
+        if was_mpi_job_disturbed(history, job, MPI_FAULTS["failed"]):
             continue
         if job.state == "failed" and not job.runs and not lost_program_at_start(history, job):
             yield [job], f"failed with status {job.status}, but never started"
@@ -356,6 +388,7 @@ CHECKS = {
     "leaked": leaked_reservations,
     "unfinished": unfinished_jobs,
     "untrue": false_states,
+    "continued": continued_scripts,
     "failed early": failures_before_start,
     "refused": refused_jobs,
     "environment": lost_variables,

@@ -12,6 +12,8 @@ trace() {
 finish() {
     trap '' TERM
     trace end "$1"
+    # A rank of MPI exits with 0 even after TERM, as one does that has saved its state.
+    [ -z "${PMIX_RANK-}" ] || exit 0
     exit "$1"
 }
 

@@ -24,6 +24,7 @@ create_host() {
     cat /proc/sys/kernel/random/uuid >"$root/boot_id"
     if [ ! -e "$root/local" ]; then
         install -D /tmp/chaos/job.bash "$root/local/job"
+        install /tmp/chaos/mpi_job.bash "$root/local/mpi_job"
         cp "$LAB_DIR/passwd" "$root/passwd"
         mkdir "$root/lib" "$root/tmp"
         chmod 1777 "$root/tmp"
@@ -95,6 +96,7 @@ start_chaos_lab() {
     # The services keep their executable when a host loses the users' one.
     ln /mnt/peermon /mnt/services/peermon
     install -m 666 /dev/null "$LAB_DIR/trace"
+    install -m 666 /dev/null "$LAB_DIR/last_lines"
     mkfifo -m 666 "$LAB_DIR/silence"
     write_seeds "$LAB_DIR" "$NET.0/24" "$NET.1:2002" "$NET.2:2004"
     copy_system_config "$LAB_DIR"
@@ -136,12 +138,13 @@ at() {
 
 # submit_job NAME USER SECONDS STATUS OPTION...
 submit_job() {
-    local output=$LAB_DIR/output/$1
+    local output=$LAB_DIR/output/$1 program=/mnt/local/job
+    [[ $* != *--mpi* ]] || program=/mnt/local/mpi_job
     note submit "$1" "$2" "${LOGIN_HOST[$2]}" "${@:5}"
     {
         local code=0
         export SUBMITTED_AS=$1
-        peermon_as "$2" run --name "$1" "${@:5}" -- /mnt/local/job "$1" "$3" "$4" >"$output.out" 2>"$output.err" || code=$?
+        peermon_as "$2" run --name "$1" "${@:5}" -- $program "$1" "$3" "$4" >"$output.out" 2>"$output.err" || code=$?
         note returned "$1" $code
     } &
     commands+=($!)
@@ -178,6 +181,17 @@ kill_process() {
     } 2>/dev/null || return 0
     note kill "$1" "$identity" "$inner_pid" "$(name_of "$uid")" "$3"
     kill "-$3" "$pid" 2>/dev/null || :
+}
+
+# stop_jobs KIND HOST: stops all jobs on the host, with the signals of systemd, of a holder or of `peermon cancel`.
+stop_jobs() {
+    note stop "$@"
+    case $1 in
+        # ssh is spared, so that the jobs' last reports can arrive.
+        shutdown) on "$2" sh -c "ps -o pid=,comm= -u '${USERS[*]}' | awk '\$2 !~ /^ssh/ { print \$1 }' | xargs kill" ;;
+        limit) on "$2" pkill -ALRM -f "${PROCESS_PATTERNS[supervisor]}" ;;
+        cancel) on "$2" pkill -USR1 -f "${PROCESS_PATTERNS[supervisor]}" ;;
+    esac 2>>"$LAB_DIR/faults" || :
 }
 
 # fault KIND TARGET, repair KIND TARGET: the target is a host, or a disk's directory.
@@ -302,9 +316,9 @@ settle() {
 
 check_history() { python3 /tmp/chaos/check.py "$LAB_DIR"; }
 
-# run_seed SEED
+# run_seed SEED SCHEDULE
 run_seed() {
-    python3 /tmp/chaos/schedule.py "$1" >/tmp/schedule
+    python3 "/tmp/chaos/$2" "$1" >/tmp/schedule
     # shellcheck disable=SC1091 # generated
     . /tmp/schedule
     settle

@@ -1,12 +1,14 @@
 //! Random faults on real daemons and sshds while three users run jobs, and then a check of the jobs' own traces.
 //!
-//! `schedule.py` turns a seed into steps, `lab.bash` performs them, and `check.py` judges the history. A seed fixes the
-//! schedule but not the timing, so a failure may need several runs to recur. `PEERMON_SEEDS=A..B` selects the seeds.
+//! `schedule.py` or `mpi_schedule.py` turns a seed into steps, `lab.bash` performs them, and `check.py` judges the
+//! history. A seed fixes the schedule but not the timing, so a failure may need several runs to recur.
+//! `PEERMON_SEEDS=A..B` selects the seeds.
 
 use std::sync::Mutex;
 use std::{env, panic, thread};
 
 use super::lab::run_on_network;
+use crate::skip;
 
 /// A lab mostly sleeps, so two cores can carry this many.
 const PARALLEL_LABS: usize = 3;
@@ -15,6 +17,8 @@ fn run(script: &str) -> Option<String> {
     let files = [
         ("job.bash", include_str!("job.bash")),
         ("schedule.py", include_str!("schedule.py")),
+        ("mpi_job.bash", include_str!("mpi_job.bash")),
+        ("mpi_schedule.py", include_str!("mpi_schedule.py")),
         ("name_server.py", include_str!("name_server.py")),
         ("check.py", include_str!("check.py")),
     ];
@@ -25,6 +29,17 @@ fn run(script: &str) -> Option<String> {
 
 #[test]
 fn jobs_survive_random_faults() {
+    run_seeds("schedule.py");
+}
+
+#[test]
+fn mpi_jobs_survive_random_faults() {
+    if !skip::unless_installed(&["/usr/bin/mpirun.openmpi"]) {
+        run_seeds("mpi_schedule.py");
+    }
+}
+
+fn run_seeds(schedule: &str) {
     let range = env::var("PEERMON_SEEDS").unwrap_or_else(|_| "12..12".to_owned());
     let (first, last) = range.split_once("..").expect("PEERMON_SEEDS=FROM..TO");
     let seeds = Mutex::new(first.parse::<u64>().unwrap()..=last.parse().unwrap());
@@ -34,7 +49,7 @@ fn jobs_survive_random_faults() {
         for _ in 0..PARALLEL_LABS {
             scope.spawn(|| {
                 while let Some(seed) = next_seed() {
-                    match panic::catch_unwind(|| run(&format!("printf 'seed {seed}: '; run_seed {seed}"))) {
+                    match panic::catch_unwind(|| run(&format!("printf 'seed {seed}: '; run_seed {seed} {schedule}"))) {
                         Ok(summary) => print!("{}", summary.unwrap_or_default()),
                         Err(_) => failed.lock().unwrap().push(seed),
                     }
@@ -66,6 +81,8 @@ fn checks_catch_planted_faults() {
         "untrue: unasked is cancelled",
         "untrue: vanished is lost",
         "untrue: owner ran on after a successful cancel",
+        "untrue: cut_off is done",
+        "continued: cut_off",
         "failed early: impatient",
         "refused: impossible",
         "environment: stripped ran without its variable",

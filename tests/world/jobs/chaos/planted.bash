@@ -41,6 +41,11 @@ on 3 /mnt/local/job overlapping 0 3 >/dev/null || :
 finish_job forgotten 0
 rm -r "$(record_of forgotten)"
 
+note submit cut_off ada 1 --mpi
+echo "$EPOCHREALTIME end cut_off 3 1 0 - 0 cut_off 143" >>"$LAB_DIR/trace"
+echo cut_off >>"$LAB_DIR/last_lines"
+note returned cut_off 0
+
 finish_job stripped 0 --export minimal
 submit_job unwarned ada 0 0 --export minimal
 wait $!
