@@ -12,6 +12,7 @@ use super::disk_used::DISK_USED_FACT;
 use super::fact::{Encoding, FactKind};
 use super::processor::PROCESSOR_FACT;
 use super::recent_load::PEAK_FACT;
+use super::users::SEAT_FACT;
 use super::{FACTS, checks, custom, drain, flags, gpus, physical_cores, scheduling, space};
 use crate::model::cbor::limits::REPORT_LEN_MAX;
 use crate::model::cbor::{CborError, Reader, Writer};
@@ -92,7 +93,7 @@ impl HostFacts {
         let mut facts = Cow::Borrowed(&self.report_facts);
         let mut body = self.write(FactKind::Report, &facts);
         // An oversized report would not be sent at all, so these facts are dropped, in order, until it fits.
-        for expendable in [PEAK_FACT.number, ACTIVITY_FACT.number, ORIGINAL_TEXT_FACT.number] {
+        for expendable in [PEAK_FACT.number, ACTIVITY_FACT.number, ORIGINAL_TEXT_FACT.number, SEAT_FACT.number] {
             if REPORT_HEADER_BYTES_MAX + body.0.len() > REPORT_LEN_MAX {
                 facts.to_mut().remove(expendable);
                 body = self.write(FactKind::Report, &facts);

@@ -129,6 +129,7 @@ pub const FACTS: &[Fact] = &[
     disk_used::DISK_USED_FACT,
     users::SHARED_ACCOUNT_FACT,
     recent_load::PEAK_FACT,
+    users::SEAT_FACT,
 ];
 
 /// A helper that may submit facts that the daemon cannot read itself.

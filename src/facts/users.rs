@@ -10,6 +10,7 @@ use crate::model::HostView;
 const FACT_NUMBER: u32 = 18;
 const USER_NAMES_FACT_NUMBER: u32 = 24;
 const SHARED_ACCOUNT_FACT_NUMBER: u32 = 55;
+const SEAT_FACT_NUMBER: u32 = 60;
 
 /// Flag bits of the byte. The lower bits hold the number of users.
 const CONSOLE_IN_USE_BIT: u8 = 0x80;
@@ -59,6 +60,11 @@ pub(super) const USER_NAMES_FACT: Fact = Fact::optional(
 /// The likely number of people, if one account has so many remote logins that a class may share it.
 pub(super) const SHARED_ACCOUNT_FACT: Fact =
     Fact::optional(SHARED_ACCOUNT_FACT_NUMBER, FactKind::Report, &[], |bytes| bytes.len() == 1, |_, _| false);
+
+/// Whether a user has an inactive session at the console, such as a locked one. It is sent only if users are logged in
+/// and the console is not in use, because the answer is clear otherwise.
+pub(super) const SEAT_FACT: Fact =
+    Fact::optional(SEAT_FACT_NUMBER, FactKind::Report, &[], |bytes| matches!(bytes, [0 | 1]), |_, _| false);
 
 /// A report is sent at once if the console's state has changed, or the number of users has doubled or risen from zero.
 ///
@@ -138,6 +144,16 @@ impl UserPresence {
         Some(users)
     }
 
+    /// Whether a user is logged in at the console of `host`, even in an inactive session. `None` if that is unknown.
+    #[must_use]
+    pub fn is_seat_taken(host: &HostView) -> Option<bool> {
+        let presence = Self::from_host(host)?;
+        if presence.console || presence.users == 0 {
+            return Some(presence.console);
+        }
+        host.further.get(SEAT_FACT_NUMBER).map(|bytes| bytes == [1])
+    }
+
     /// Whether ranking adds one job per core for a console user.
     #[must_use]
     pub fn has_console_user_penalty(host: &HostView) -> bool {
@@ -193,6 +209,13 @@ impl UserPresence {
         }
     }
 
+    /// Publishes whether a user is logged in at the console, unless this value already tells.
+    pub fn add_seat_to_facts(self, facts: &mut HostFacts, is_seat_taken: bool) {
+        if self.users > 0 && !self.console {
+            facts.report_facts.put(SEAT_FACT_NUMBER, &[is_seat_taken.into()]);
+        }
+    }
+
     /// Applies the console `policy`, and removes what is private: all user presence unless `share_presence` is set, and
     /// the names unless `share_users` is set too.
     pub fn apply_privacy_settings(
@@ -212,6 +235,7 @@ impl UserPresence {
         if !share_presence {
             facts.report_facts.remove(FACT_NUMBER);
             facts.report_facts.remove(SHARED_ACCOUNT_FACT_NUMBER);
+            facts.report_facts.remove(SEAT_FACT_NUMBER);
             HostFlags::clear_reports_users_flag(facts);
         }
         if !(share_presence && share_users) {
@@ -232,6 +256,16 @@ mod tests {
         HostFlags { reports_users: true, ..HostFlags::default() }.add_to_facts(&mut facts);
         UserPresence::apply_privacy_settings(&mut facts, share_presence, share_users, policy);
         facts
+    }
+
+    #[test]
+    fn seat_is_private_without_share_presence() {
+        let mut facts = HostFacts::default();
+        UserPresence { users: 1, ..UserPresence::default() }.add_seat_to_facts(&mut facts, true);
+        assert_eq!(facts.report_facts.iter().len(), 1);
+
+        UserPresence::apply_privacy_settings(&mut facts, false, true, ConsolePolicy::Avoid);
+        assert_eq!(facts.report_facts.iter().len(), 0);
     }
 
     #[test]

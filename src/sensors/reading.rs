@@ -234,6 +234,7 @@ impl Readings {
                 UserPresence { users: user_count, console: users.is_console_in_use, should_avoid_host: true };
             presence.add_to_facts(&mut facts, &users.names);
             presence.add_shared_account_to_facts(&mut facts, users.remote_logins_per_user_max);
+            presence.add_seat_to_facts(&mut facts, users.is_seat_taken);
         }
 
         let flags = HostFlags {

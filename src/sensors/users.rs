@@ -22,6 +22,8 @@ pub struct LoggedInUsers {
     pub(super) names: Vec<String>,
     /// Whether a user has the active session on a local seat.
     pub(super) is_console_in_use: bool,
+    /// Whether a user has any session on a local seat. LightDM makes a locked session inactive.
+    pub(super) is_seat_taken: bool,
     /// The most remote logins that any one user has. Many of them suggest an account that a class shares.
     pub(super) remote_logins_per_user_max: u32,
 }
@@ -32,7 +34,10 @@ pub(super) struct Login {
     /// The user id if known, so that aliases count as one user.
     pub user: String,
     pub name: String,
+    /// Whether it is the active session of a local seat.
     pub is_at_console: bool,
+    /// Whether it is on a local seat, active or not.
+    pub has_seat: bool,
     pub is_remote: bool,
 }
 
@@ -83,10 +88,11 @@ impl LoggedInUsers {
         let remote_logins_per_user_max = remote_logins.into_values().max().unwrap_or(0);
 
         let is_console_in_use = logins.iter().any(|login| login.is_at_console);
+        let is_seat_taken = logins.iter().any(|login| login.has_seat);
         let users: BTreeMap<String, String> = logins.into_iter().map(|login| (login.user, login.name)).collect();
         let mut names: Vec<String> = users.into_values().collect();
         names.sort_unstable();
-        Self { names, is_console_in_use, remote_logins_per_user_max }
+        Self { names, is_console_in_use, is_seat_taken, remote_logins_per_user_max }
     }
 }
 
@@ -120,12 +126,13 @@ fn parse_session(text: &str) -> Option<Login> {
 
     let user = value("UID").or_else(|| value("USER"))?;
     let is_remote = value("REMOTE") == Some("1");
-    let is_local = !is_remote && value("SEAT").is_some_and(|seat| !seat.is_empty());
+    let has_seat = !is_remote && value("SEAT").is_some_and(|seat| !seat.is_empty());
     let is_active = value("ACTIVE") == Some("1") || value("ACTIVE").is_none() && value("STATE") == Some("active");
     Some(Login {
         user: user.to_owned(),
         name: value("USER").unwrap_or(user).to_owned(),
-        is_at_console: is_local && is_active,
+        is_at_console: has_seat && is_active,
+        has_seat,
         is_remote,
     })
 }
@@ -171,6 +178,16 @@ mod tests {
         assert_logged_in_users(&[DESKTOP_SESSION, SSH_SESSION, USER_MANAGER_SESSION], &["ada", "bob"], true);
         assert_logged_in_users(&[SSH_SESSION, SSH_SESSION, USER_MANAGER_SESSION, CLOSING_SESSION], &["bob"], false);
         assert_logged_in_users(&[LOCK_SCREEN, LOCKED_DESKTOP], &["ada"], false);
+    }
+
+    #[test]
+    fn inactive_session_takes_the_seat() {
+        let is_seat_taken = |sessions: &[&str]| {
+            LoggedInUsers::from_logins(sessions.iter().copied().filter_map(parse_session).collect()).is_seat_taken
+        };
+        assert!(is_seat_taken(&[GREETER_SESSION, LOCKED_DESKTOP]));
+        assert!(!is_seat_taken(&[GREETER_SESSION, SSH_SESSION, USER_MANAGER_SESSION]));
+        assert!(!is_seat_taken(&[&LOCKED_DESKTOP.replace("online", "closing")]));
     }
 
     #[test]

@@ -38,7 +38,7 @@ fn parse_login(entry: &[u8]) -> Option<Login> {
     // tmux, screen and X terminals record each of their windows with a host field, but these are not remote logins.
     let is_window = is_x11_display(&remote_host) || remote_host.starts_with("tmux(") || remote_host.contains(":S.");
     let is_remote = !remote_host.is_empty() && !is_window;
-    Some(Login { user: name.clone(), name, is_at_console, is_remote })
+    Some(Login { user: name.clone(), name, is_at_console, has_seat: is_at_console, is_remote })
 }
 
 fn parse_c_string(bytes: &[u8]) -> String {

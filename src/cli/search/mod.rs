@@ -17,7 +17,7 @@ use crate::model::parse::pattern::Pattern;
 use crate::model::{HostName, LabEvent};
 use crate::scheduler::placement::Filter;
 use rows::{CONSOLE_STATES, RowWords, STATES};
-pub(crate) use rows::{availability, state_label};
+pub(crate) use rows::{availability, is_console_in_use, state_label};
 
 /// Bounds the work that one request can cause.
 const FILTER_CHARS_MAX: usize = 500;

@@ -174,12 +174,12 @@ pub(crate) fn availability(host: &HostView, show_users: bool) -> &'static str {
     }
 }
 
-/// `None` if that is unknown or hidden.
-fn is_console_in_use(host: &HostView, show_users: bool) -> Option<bool> {
+/// Whether a user is logged in at the console, even if the session is locked. `None` if that is unknown or hidden.
+pub(crate) fn is_console_in_use(host: &HostView, show_users: bool) -> Option<bool> {
     if !show_users || !host.state.is_available() {
         return None;
     }
-    UserPresence::from_host(host).map(|presence| presence.console)
+    UserPresence::is_seat_taken(host)
 }
 
 fn health_states(host: &HostView, table: &HostTable) -> Vec<&'static str> {

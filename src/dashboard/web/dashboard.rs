@@ -10,7 +10,7 @@ use crate::cli::host_table::is_loopback_only_host;
 use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::render::host_details::note;
-use crate::cli::search::{Search, availability, state_label};
+use crate::cli::search::{Search, availability, is_console_in_use, state_label};
 use crate::cli::{attention, down_hosts};
 use crate::facts::{Problem, QueueState, UserPresence, disk_used};
 use crate::model::{HistoryReply, LabEvent, NodeId};
@@ -115,7 +115,7 @@ pub(super) fn overview_json(search: &Search<'_>, ranking: &Ranking<'_>, rooms: &
             memory_total: host.memory_total_mib.map(mib_to_bytes),
             disk_used_percent: if is_up { disk_used::from_host(host) } else { None },
             users: presence.as_ref().map(|presence| presence.users.into()),
-            console: presence.is_some_and(|presence| presence.console),
+            console: is_console_in_use(host, show_users) == Some(true),
             severity: problems.first().map(|problem| problem.severity.as_str()),
             needs_attention: !attention::reasons(host, table).is_empty(),
             note: note(host, &problems),

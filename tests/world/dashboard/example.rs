@@ -54,8 +54,9 @@ fn host(number: u32) -> HostView {
     let (room, seat) = ((number - 1) / 30, (number - 1) % 30 + 1);
     let user = format!("user{number}");
     let mut facts = HostFacts::default();
-    UserPresence { users: number % 3, console: seat % 6 == 4, should_avoid_host: false }
-        .add_to_facts(&mut facts, std::slice::from_ref(&user));
+    let presence = UserPresence { users: number % 3, console: seat % 6 == 4, should_avoid_host: false };
+    presence.add_to_facts(&mut facts, std::slice::from_ref(&user));
+    presence.add_seat_to_facts(&mut facts, false);
     DiskSpace { swap_used: Some(0), free: vec![(TMP_DIR_NAME, Some(1 << 35)), ("scratch", Some(1 << 40))] }
         .add_to_facts(&mut facts);
     disk_used::add_to_facts(&mut facts, [35, 57, 94, 41, 18, 26, 63][number as usize % 7]);

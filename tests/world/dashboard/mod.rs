@@ -6,6 +6,7 @@ mod layout;
 pub mod mixed_lab;
 mod questions;
 mod search;
+mod seats;
 
 use std::path::Path;
 use std::process::Command;

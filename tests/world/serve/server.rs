@@ -1,6 +1,7 @@
 //! `peermon serve` in front of a fake daemon.
 
 use std::io::{BufRead, BufReader};
+use std::path::Path;
 use std::process::Stdio;
 
 use serde_json::Value;
@@ -22,10 +23,15 @@ pub struct Server {
 impl Server {
     /// Listens on a free loopback port unless `options` has `--listen`.
     pub fn start(daemon: &FakeDaemon, options: &str) -> Self {
+        Self::at_socket(&daemon.socket(), options)
+    }
+
+    /// Like [`Self::start`], for any daemon.
+    pub fn at_socket(socket: &Path, options: &str) -> Self {
         let sandbox = Sandbox::new();
         let listen = if options.contains("--listen") { "" } else { "--listen 0" };
         let mut command = sandbox.peermon(&format!("serve {listen} {options} --socket"));
-        let mut process = Process(command.arg(daemon.socket()).stderr(Stdio::piped()).spawn().unwrap());
+        let mut process = Process(command.arg(socket).stderr(Stdio::piped()).spawn().unwrap());
         let mut warnings = String::new();
         for line in BufReader::new(process.0.stderr.take().unwrap()).lines().map(Result::unwrap) {
             if line.contains("listening on") {
