@@ -32,7 +32,6 @@ pub(crate) struct SeatPlan {
 /// with no row between them, the first names the room.
 pub(crate) fn parse(text: &str) -> Result<SeatPlan, String> {
     let mut warnings = Vec::new();
-    let is_padding = |char: char| char.is_whitespace() || char == '"' || CELL_SEPARATORS.contains(&char);
     let mut rooms = Vec::new();
     let mut room = Room::default();
     let mut seat_count = 0;
@@ -43,9 +42,9 @@ pub(crate) fn parse(text: &str) -> Result<SeatPlan, String> {
             return Err(EncodingError { line: number }.to_string());
         }
 
-        let line = line.trim_end_matches(is_padding);
-        if let Some(name) = line.trim_start_matches(is_padding).strip_prefix('#') {
-            let name = name.trim();
+        let cells = line.trim_end_matches(is_padding);
+        if let Some(heading) = parse_heading(line) {
+            let name = heading.trim();
             if !room.rows.is_empty() || room.name.is_empty() {
                 rooms.push(room);
                 room = Room { name: name.to_owned(), rows: Vec::new() };
@@ -53,8 +52,8 @@ pub(crate) fn parse(text: &str) -> Result<SeatPlan, String> {
                 let room = excerpt(&room.name);
                 warnings.push(format!("line {number}: ignored '{}'; the room is named '{room}'", excerpt(name)));
             }
-        } else if !line.is_empty() {
-            let row = parse_row(line, SEATS_MAX - seat_count).map_err(|error| format!("line {number}: {error}"))?;
+        } else if !cells.is_empty() {
+            let row = parse_row(cells, SEATS_MAX - seat_count).map_err(|error| format!("line {number}: {error}"))?;
             seat_count += row.len();
             room.rows.push(row);
         }
@@ -63,6 +62,27 @@ pub(crate) fn parse(text: &str) -> Result<SeatPlan, String> {
     rooms.push(room);
     rooms.retain(|room| !room.rows.is_empty());
     Ok(SeatPlan { rooms, warnings })
+}
+
+fn is_padding(char: char) -> bool {
+    char.is_whitespace() || char == '"' || CELL_SEPARATORS.contains(&char)
+}
+
+/// The text after the `#` of a heading. A spreadsheet may have quoted it, and doubled the quotes within it.
+fn parse_heading(line: &str) -> Option<String> {
+    let (padding, text) = line.split_once('#').filter(|(padding, _)| padding.chars().all(is_padding))?;
+    if !padding.trim_end().ends_with('"') {
+        return Some(text.trim_end_matches(|char| char != '"' && is_padding(char)).to_owned());
+    }
+
+    let mut heading = String::new();
+    let mut chars = text.chars();
+    while let Some(char) = chars.next()
+        && (char != '"' || chars.next() == Some('"'))
+    {
+        heading.push(char);
+    }
+    Some(heading)
 }
 
 /// An empty cell or `-` is an empty place.
@@ -107,6 +127,13 @@ mod tests {
             "\"# B12, east\",,,\n\"\",\"n1\", n3,,\"n4\"",
         ] {
             assert_eq!(json!(parse(text).unwrap().rooms), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn room_name_keeps_its_quotes() {
+        for heading in [r#"# Lab "Ada""#, r##"# Lab "Ada";;"##, r##""# Lab ""Ada""","","##] {
+            assert_eq!(parse(&format!("{heading}\nn1")).unwrap().rooms[0].name, r#"Lab "Ada""#, "{heading}");
         }
     }
 

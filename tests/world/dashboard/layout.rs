@@ -13,7 +13,7 @@ use crate::serve::server::Server;
 
 /// Waits for elements that match `selector`, and checks that each is visible, on the screen and not cut off.
 #[track_caller]
-fn check_readable(browser: &Browser, selector: &str) {
+pub(super) fn check_readable(browser: &Browser, selector: &str) {
     browser.wait_until(&format!("{} > 0", count_script(selector)), &json!(true));
     let unreadable = format!(
         "[...document.querySelectorAll('{selector}')].filter(element => !element.checkVisibility() \

@@ -4,7 +4,8 @@ use std::fs;
 
 use serde_json::json;
 
-use super::{Browser, is_browser_missing, open_page, texts_script};
+use super::layout::check_readable;
+use super::{Browser, example, is_browser_missing, open_page, texts_script};
 use crate::fake_daemon::FakeDaemon;
 use crate::rows::{host, with_user_count};
 use crate::serve::server::Server;
@@ -46,4 +47,21 @@ fn user_in_unknown_place_leaves_no_free_seat() {
     let daemon = FakeDaemon::with_hosts(vec![desktop]);
     let (_server, browser) = open_page(&daemon, "#/rooms");
     browser.wait_until(&texts_script(SEAT_WORDS), &json!(["low load"]));
+}
+
+#[test]
+fn row_of_ten_fits_a_laptop() {
+    if is_browser_missing() {
+        return;
+    }
+    let daemon = example::lab(16);
+    let plan = daemon.socket().with_file_name("plan");
+    fs::write(&plan, "# Lab \"Ada\"\nnode[7-16]\n# Annex\nnode[4-5]\n").unwrap();
+    let (server, browser) = (Server::start(&daemon, &format!("--seats {}", plan.display())), Browser::launch());
+    browser.resize((1280, 800));
+    browser.visit(server.port, "#/rooms");
+
+    check_readable(&browser, ".rooms section");
+    check_readable(&browser, ".rooms .tile b");
+    assert_eq!(browser.evaluate(&texts_script(".rooms h2")), json!(["Lab \"Ada\"", "Annex"]));
 }

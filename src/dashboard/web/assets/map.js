@@ -108,9 +108,10 @@ function plannedRooms({ rooms, hosts }) {
   const seat = (name) => {
     if (!name) return h("span");
     const host = named.get(name.toLowerCase());
+    const [text] = name.split(".");
     return host
-      ? tile(host, name, [host.availability])
-      : h("span", { class: "tile excluded" }, h("b", {}, name), h("span", {}, "unknown"));
+      ? tile(host, text, [host.availability])
+      : h("span", { class: "tile excluded" }, h("b", {}, text), h("span", {}, "unknown"));
   };
   return rooms.map(({ name, rows }) => {
     const length = Math.max(...rows.map((row) => row.length));
