@@ -2,6 +2,7 @@
 //! point outside the lab.
 
 use crate::cli::console::Console;
+use crate::cli::down_hosts::is_down;
 use crate::cli::exit::Failure;
 use crate::cli::host_query::HostQuery;
 use crate::cli::settings::LoadedSettings;
@@ -30,7 +31,10 @@ pub(super) fn limit_to_lab(
     if ranking.eligible.iter().any(|ranked| is_outside(ranked.host, &selection.networks)) {
         let status = query.settings.request(&query.daemon, Client::status)?.reply;
         if status.keyed {
-            selection.allow_advertised_addresses(ranking, &query.known_hosts(table).hosts);
+            // A host that has changed its address counts only with the new one.
+            let mut known_hosts = query.known_hosts(table).hosts;
+            known_hosts.retain(|host| host.state.is_available() || is_down(host, table));
+            selection.allow_advertised_addresses(ranking, &known_hosts);
         }
         ranking.exclude(&ExclusionReason::OtherNetwork, |host| is_outside(host, &selection.networks));
     }

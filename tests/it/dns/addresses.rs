@@ -74,6 +74,19 @@ fn public_lab_omits_distant_private_host() {
 }
 
 #[test]
+fn old_rows_of_running_hosts_do_not_count() {
+    let public = [1, 2].map(|number| distant(PUBLIC, number));
+    let mut hosts = vec![host_at(3, 0.0, &[&distant(PRIVATE, 3)])];
+    for (number, address) in (1..).zip(&public) {
+        let restarted = host_at(number, 30.0, &[address]);
+        let old_row = host_at(10 + number, 0.0, &[&distant(PRIVATE, number)]);
+        hosts.push(HostView { name: restarted.name.clone(), state: HostState::Left, ..old_row });
+        hosts.push(restarted);
+    }
+    check_published(&hosts, "-n 3", &[&public[0], &public[1]]);
+}
+
+#[test]
 fn vpn_addresses_need_only_network() {
     let address = distant(SHARED, 2);
     let hosts = vec![host_at(2, 0.0, &[&address, "10.0.0.2"])];
