@@ -179,6 +179,10 @@ impl JobState {
     }
 }
 
+/// The [shape](JobRequest::shape) under which the jobs that `--max-running` holds are registered. It keeps them from taking
+/// the turns of jobs that can start, and tells the daemon why they wait.
+pub const HELD_SHAPE: u64 = u64::MAX - 1;
+
 /// What a job asks for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobRequest {
@@ -212,7 +216,7 @@ pub enum WaitReason {
     Cpus,
     /// Too little memory is free.
     Memory,
-    /// Its user has earlier jobs of the same kind.
+    /// Its user has earlier jobs of the same kind, or as many running as `--max-running` allows.
     EarlierJobs,
     /// Its user has reached `max_gpus_per_user`.
     UserLimit,

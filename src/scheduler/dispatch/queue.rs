@@ -15,15 +15,15 @@ use super::delays::{Delays, Obstacle};
 use super::limits::{self, RunningCounts};
 use super::slots::{self, LaunchCandidate};
 use crate::model::Timestamp;
-use crate::model::job::JobId;
+use crate::model::job::{HELD_SHAPE, JobId};
 use crate::model::parse::duration::format_limit;
 
 /// A job is delayed when its launch has crashed this often.
 const LAUNCH_CRASHES_MAX: u8 = 3;
 
-/// The daemon gives turns to only a few jobs of each shape. Delayed and held jobs are registered under this one, so
-/// that they take no turns from jobs that can start.
-const BLOCKED_SHAPE: u64 = u64::MAX;
+/// The daemon gives turns to only a few jobs of each shape. Delayed jobs are registered under this one, so that they
+/// take no turns from jobs that can start.
+const DELAYED_SHAPE: u64 = u64::MAX;
 
 /// The state of a job in the queue. If several apply, the job is in the last of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -196,7 +196,11 @@ impl Dispatcher {
     /// The shape under which the daemon should know the job.
     #[must_use]
     pub fn shape(&self, id: JobId) -> u64 {
-        if self.is_admitted(id) { self.jobs[&id].queued.shape } else { BLOCKED_SHAPE }
+        match self.states.get(&id) {
+            Some(WaitState::Admitted) => self.jobs[&id].queued.shape,
+            Some(WaitState::Held { .. }) => HELD_SHAPE,
+            Some(WaitState::Delayed | WaitState::Stalled) | None => DELAYED_SHAPE,
+        }
     }
 
     /// Whether the running jobs need to be counted.

@@ -11,7 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::model::Timestamp;
-use crate::model::job::{ClaimDetails, ClaimIntent, JobId, JobRequest, WAITING_JOBS_PER_USER_MAX, WaitReason};
+use crate::model::job::{
+    ClaimDetails, ClaimIntent, HELD_SHAPE, JobId, JobRequest, WAITING_JOBS_PER_USER_MAX, WaitReason,
+};
 use crate::model::reservation::{ProcessToken, QueuePosition, WaitStatus};
 
 /// The turns for one user's jobs of one shape. With more than one, the user is still queued at every host while one job
@@ -271,7 +273,7 @@ impl LocalQueue {
                     user: &user.name,
                     request: &entry.request,
                     age_seconds: u32::try_from(age.as_secs()).unwrap_or(u32::MAX),
-                    reason: if entry.position.has_turn { entry.reason } else { Some(WaitReason::EarlierJobs) },
+                    reason: entry.listed_reason(),
                     pid: entry.processes.first().and_then(|token| user.processes.get(token)?.pid),
                 }
             })
@@ -464,6 +466,11 @@ impl UserQueue {
 }
 
 impl Entry {
+    fn listed_reason(&self) -> Option<WaitReason> {
+        let may_start = self.position.has_turn && self.request.shape != HELD_SHAPE;
+        if may_start { self.reason } else { Some(WaitReason::EarlierJobs) }
+    }
+
     fn is_starting(&self) -> bool {
         self.reason == Some(WaitReason::Starting)
     }

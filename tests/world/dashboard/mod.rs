@@ -2,6 +2,7 @@
 
 mod driver;
 pub mod example;
+mod jobs;
 mod layout;
 pub mod mixed_lab;
 mod questions;
