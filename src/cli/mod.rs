@@ -13,6 +13,7 @@ pub(crate) mod attention;
 pub(crate) mod console;
 pub(crate) mod criteria;
 pub(crate) mod daemon_commands;
+pub(crate) mod deaths;
 pub(crate) mod demo;
 pub(crate) mod down_hosts;
 pub(crate) mod exit;

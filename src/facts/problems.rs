@@ -10,7 +10,7 @@ use super::checks::{HealthCheckLevel, HealthCheckResult, OMISSION_REASON};
 use super::gpus::{DriverFault, GpuUnusableReason, Gpus};
 use super::space::{self, TMP_DIR_NAME};
 use super::{drain_of, is_isolated};
-use crate::model::HostView;
+use crate::model::{HostState, HostView};
 
 /// How serious a problem is. History files store the variant names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -54,6 +54,15 @@ impl Problem {
     #[must_use]
     pub fn list(host: &HostView) -> Vec<Self> {
         if !host.state.is_available() {
+            return Vec::new();
+        }
+        Self::current_or_at_death(host)
+    }
+
+    /// Like [`Self::list`], but a host that has stopped responding keeps the problems of its last report.
+    #[must_use]
+    pub fn current_or_at_death(host: &HostView) -> Vec<Self> {
+        if host.state == HostState::Left {
             return Vec::new();
         }
 

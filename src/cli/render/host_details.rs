@@ -7,8 +7,8 @@ use crate::facts::{
     Consumers, DRAINED_UNTIL_FIELD, FIELDS, Field, HostDetailSection, Problem, QueueState, SchedulingPolicy, Value,
     drain_of,
 };
-use crate::model::HostView;
 use crate::model::job::{JobList, JobState};
+use crate::model::{HostState, HostView};
 use crate::scheduler::placement::Ranking;
 
 const INDENT: &str = "  ";
@@ -54,8 +54,9 @@ pub fn running_jobs<'a>(list: &'a JobList, hosts: &[&HostView]) -> Vec<JobRow<'a
     running.filter(|job| hosts.iter().any(|host| job.hosts.contains(&host.name))).map(JobRow::from).collect()
 }
 
-/// The drain reason and the `problems` of `host` on one line.
-pub(crate) fn note(host: &HostView, problems: &[Problem]) -> Option<String> {
+/// The drain reason and the problems of `host` on one line.
+pub(crate) fn note(host: &HostView) -> Option<String> {
+    let problems = Problem::current_or_at_death(host);
     let drain_reason = drain_of(host).map(|drain| drain.reason);
     // Skip a problem that is already the drain's reason.
     let other_problems = problems.iter().map(Problem::to_string).filter(|text| Some(text) != drain_reason.as_ref());
@@ -122,8 +123,12 @@ pub fn host(host: &HostView, job_list: Option<&JobList>, ranking: &Ranking<'_>, 
     let problem_row = |problem: Problem| {
         row(&problem.name, Cell { text: problem.message, emphasis: severity_emphasis(problem.severity) })
     };
-    // A host that is down has only the check results of its last report.
-    let problems = if host.state.is_available() { Problem::list(host) } else { Problem::from_health_checks(host) };
+    // A host that has shut down has only the check results of its last report.
+    let problems = if host.state == HostState::Left {
+        Problem::from_health_checks(host)
+    } else {
+        Problem::current_or_at_death(host)
+    };
     let problems = problems.into_iter().map(problem_row).collect();
 
     let mut sections = vec![

@@ -9,6 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::cli::console::Console;
+use crate::cli::deaths::{self, problem_name};
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::render::{history, json};
@@ -53,10 +54,14 @@ pub(super) fn run(
                 let fetched = if filter.is_some() { history.heard_from } else { Vec::new() };
                 let filter =
                     filter.get_or_insert_with(|| NewEventFilter::new(start, requested_at, since, &history.events));
-                for event in filter.extract_new_events(requested_at, history.events.clone()) {
-                    if !is_fetched(&event, &fetched) || is_still_dead(&event, &history.events) {
-                        console.print(&format_line(&event, is_json))?;
-                    }
+                let mut new_events = filter.extract_new_events(requested_at, history.events.clone());
+                new_events.retain(|event| !is_fetched(event, &fetched) || is_still_dead(event, &history.events));
+
+                if !is_json && let Err(failure) = deaths::add_problems(query, host, &mut new_events) {
+                    console.warn(format_args!("cannot list the problems of dead hosts: {}", failure.message));
+                }
+                for event in &new_events {
+                    console.print(&format_line(event, is_json))?;
                 }
             }
             Ok(_) => {}
@@ -98,12 +103,6 @@ type EventContent = (HostName, String, String);
 
 fn event_content(event: &LabEvent) -> EventContent {
     (event.name.clone(), event.what.clone(), event.reason.clone())
-}
-
-/// The name of the problem that an event is about, or `None` for the state of the host.
-fn problem_name(event: &LabEvent) -> Option<String> {
-    let name = event.reason.split_once(": ").map_or(event.reason.as_str(), |(name, _)| name);
-    matches!(&*event.what, "warning" | "failing" | "recovered").then(|| name.to_owned())
 }
 
 /// Finds the new events in successive copies of the log. Times are in seconds after `start`.
@@ -164,7 +163,7 @@ impl NewEventFilter {
                 return false;
             }
             // Skip an event that repeats the last one printed for its host and problem.
-            let host_and_problem = (event.name.clone(), problem_name(event));
+            let host_and_problem = (event.name.clone(), problem_name(event).map(str::to_owned));
             let last_printed = self.last_printed_events.insert(host_and_problem, event_content(event));
             last_printed != Some(event_content(event))
         });

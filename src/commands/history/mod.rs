@@ -13,7 +13,7 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::render::{history, history_summary, json};
-use crate::cli::time;
+use crate::cli::{deaths, time};
 use crate::model::parse::hostlist::natural_order;
 use crate::model::{HistoryPeriod, HistoryQuery, HistoryReply, HostHistory};
 use crate::os::clock;
@@ -73,6 +73,7 @@ fn print_host(query: &HostQuery, period: HistoryPeriod, args: &HistoryArgs, cons
     } else if args.csv {
         history::format_csv(span, &format_csv_time)
     } else {
+        deaths::add_problems(query, Some(&name), &mut history.events)?;
         let cores = known_hosts.cores(&name);
         state_line + &history::format_host(span, cores, &history.events, &format_time, is_ascii_only(console))
     };
@@ -148,13 +149,14 @@ pub fn run_events(args: &EventsArgs, console: &Console) -> Result<Exit, Failure>
     }
 
     let unobserved = query.fetch_gaps(name.as_ref(), period)?;
-    let mut history = query.fetch_period(name, period)?;
+    let mut history = query.fetch_period(name.clone(), period)?;
     history.hosts.clear();
     history.events.retain(|event| period.contains(event.ago_seconds));
     let format_time = time::past_time_formatter(period.since_seconds);
     console.print(&if args.json {
         json::history_with_gaps(&history, &unobserved)
     } else {
+        deaths::add_problems(&query, name.as_ref(), &mut history.events)?;
         history::format_events(&history.events, &format_time)
     })?;
 

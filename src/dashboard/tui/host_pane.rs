@@ -142,7 +142,7 @@ fn warning_panel(host: &HostView, width: usize, theme: Theme) -> Panel {
         let style = if host.state == HostState::Left { NORMAL } else { theme.foreground(Color::Red) };
         lines.extend(wrap(&text, width, style));
     }
-    for problem in Problem::list(host) {
+    for problem in Problem::current_or_at_death(host) {
         lines.extend(wrap(&problem.to_string(), width, theme.severity(problem.severity)));
     }
     if let Some(drain) = drain_of(host) {

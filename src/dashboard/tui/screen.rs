@@ -449,7 +449,7 @@ impl Screen {
         }
         let Some(host) = self.listing.selected_host() else { return String::new() };
         let name = self.listing.domain().strip(host.name.as_str());
-        Problem::list(host).first().map(|problem| format!("{name}  {problem}\n")).unwrap_or_default()
+        Problem::current_or_at_death(host).first().map(|problem| format!("{name}  {problem}\n")).unwrap_or_default()
     }
 
     /// The active filters and their error, or nothing if there are none.

@@ -124,7 +124,7 @@ impl ColumnContents {
             longest_name_len: hosts.iter().map(|host| domain.strip(host.name.as_str()).len()).max().unwrap_or(0),
             note_width: max_text_width(note),
             labels_width: max_text_width(labels),
-            has_problems: hosts.iter().any(|host| Severity::worst_on_host(host).is_some()),
+            has_problems: hosts.iter().any(|host| !Problem::current_or_at_death(host).is_empty()),
             has_drains: hosts.iter().any(|host| drain_of(host).is_some()),
             has_disks: hosts.iter().any(|host| disk_used::from_host(host).is_some()),
             has_gpus: hosts.iter().filter_map(Gpus::from_host).any(|gpus| !gpus.list.is_empty()),
@@ -414,7 +414,7 @@ pub(super) fn labels(host: &HostView) -> String {
 }
 
 fn note(host: &HostView) -> String {
-    host_details::note(host, &Problem::list(host)).unwrap_or_default()
+    host_details::note(host).unwrap_or_default()
 }
 
 fn state_cell(host: &HostView, theme: Theme) -> Line<'static> {

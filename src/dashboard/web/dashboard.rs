@@ -12,7 +12,7 @@ use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::render::host_details::note;
 use crate::cli::search::{Search, availability, is_console_in_use, state_label};
 use crate::cli::{attention, down_hosts};
-use crate::facts::{Problem, QueueState, UserPresence, disk_used};
+use crate::facts::{QueueState, Severity, UserPresence, disk_used};
 use crate::model::{HistoryReply, LabEvent, NodeId};
 use crate::scheduler::placement::Ranking;
 
@@ -59,7 +59,7 @@ struct HostSummary<'a> {
     /// `warning` or `failing` if the host has problems.
     severity: Option<&'static str>,
     needs_attention: bool,
-    /// The drain reason and the problems.
+    /// The drain reason and the problems. A dead host has those of its last report.
     note: Option<String>,
     labels: BTreeMap<&'a str, &'a str>,
     gpus: Vec<GpuSummary>,
@@ -94,7 +94,6 @@ pub(super) fn overview_json(search: &Search<'_>, ranking: &Ranking<'_>, rooms: &
         let is_up = host.state.is_available();
         let presence = if show_users && is_up { UserPresence::from_host(host) } else { None };
         let mib_to_bytes = |mib: u32| u64::from(mib) << 20;
-        let problems = Problem::list(host);
         let is_match = |row: &GpuRow| matching_gpus.as_ref().map_or(true, |gpus| gpus[index].contains(row));
         let gpus = gpus::rows(host).into_iter().map(|row| GpuSummary { matches: is_match(&row), row });
 
@@ -116,9 +115,9 @@ pub(super) fn overview_json(search: &Search<'_>, ranking: &Ranking<'_>, rooms: &
             disk_used_percent: if is_up { disk_used::from_host(host) } else { None },
             users: presence.as_ref().map(|presence| presence.users.into()),
             console: is_console_in_use(host, show_users) == Some(true),
-            severity: problems.first().map(|problem| problem.severity.as_str()),
+            severity: Severity::worst_on_host(host).map(Severity::as_str),
             needs_attention: !attention::reasons(host, table).is_empty(),
-            note: note(host, &problems),
+            note: note(host),
             labels: host.labels.iter().map(|label| (label.key(), label.value())).collect(),
             gpus: gpus.collect(),
         }
@@ -146,7 +145,6 @@ pub(super) fn overview_json(search: &Search<'_>, ranking: &Ranking<'_>, rooms: &
 /// The data of the events view. If the filter is invalid, all events are listed and the error is included.
 pub(super) fn event_log(history: HistoryReply, search: &Search<'_>) -> EventLog {
     let HistoryReply { since_seconds, mut events, .. } = history;
-    explain_departures(&mut events);
     let total = events.len();
 
     let matches = search.events(&events);
@@ -155,15 +153,4 @@ pub(super) fn event_log(history: HistoryReply, search: &Search<'_>) -> EventLog 
         events.retain(|_| matches.next() == Some(&true));
     }
     EventLog { since_seconds, events, total, filter_error: matches.err() }
-}
-
-/// Gives a reason to each event of a host that went down, which has none or carries its seat label instead.
-pub(super) fn explain_departures(events: &mut [LabEvent]) {
-    for event in events.iter_mut().filter(|event| event.reason.is_empty() || event.reason.starts_with("seat=")) {
-        match event.what.as_str() {
-            "left" => event.reason = "Shut down".to_owned(),
-            "suspected" | "dead" => event.reason = "Stopped responding".to_owned(),
-            _ => {}
-        }
-    }
 }

@@ -105,8 +105,11 @@ impl WebApp {
             "usage" => json!(HistorySummary { hosts: Vec::new(), ..self.source.summary(period)? }).to_string(),
             "trends" => json!(self.source.trends().ok()).to_string(),
             "events" => {
-                json!(self.source.history(None, period).ok().map(|history| dashboard::event_log(history, &search)))
-                    .to_string()
+                let mut history = self.source.history(None, period).ok();
+                if let Some(history) = &mut history {
+                    self.source.explain_departures(None, &mut history.events)?;
+                }
+                json!(history.map(|history| dashboard::event_log(history, &search))).to_string()
             }
             _ => return Ok(not_found()),
         }))
@@ -144,7 +147,7 @@ impl WebApp {
         }
         let mut history = self.host_history(name, &snapshot.table, period);
         if let Some(history) = &mut history {
-            dashboard::explain_departures(&mut history.events);
+            self.source.explain_departures(Some(&history.hosts[0].name), &mut history.events)?;
         }
         Ok(json!({
             "fields": fields,

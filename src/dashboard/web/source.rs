@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::privacy::anonymize_host;
-use crate::cli::down_hosts;
 use crate::cli::host_query::HostQuery;
 use crate::cli::local_consumers::LocalConsumers;
+use crate::cli::render::history::displayed_reason;
 use crate::cli::trends::{LoadTrendByHost, TrendCache};
+use crate::cli::{deaths, down_hosts};
 use crate::client::HostTable;
 use crate::facts::Consumers;
-use crate::model::{DaemonStatus, HistoryPeriod, HistoryReply, HistorySummary, HostName, HostView};
+use crate::model::{DaemonStatus, HistoryPeriod, HistoryReply, HistorySummary, HostName, HostView, LabEvent};
 
 const HOST_TABLE_CACHE_TTL: Duration = Duration::from_millis(500);
 
@@ -101,6 +102,18 @@ impl DataSource {
 
     pub(super) fn history(&self, name: Option<HostName>, period: HistoryPeriod) -> Result<HistoryReply, String> {
         self.query.fetch_period(name, period).map_err(|failure| failure.message)
+    }
+
+    /// Gives a reason to the `events` with which the host `name`, or any host, went down.
+    pub(super) fn explain_departures(&self, name: Option<&HostName>, events: &mut [LabEvent]) -> Result<(), String> {
+        for event in events.iter_mut().filter(|event| displayed_reason(event).is_empty()) {
+            if event.what == "left" {
+                event.reason = "Shut down".to_owned();
+            } else if deaths::is_death(event) {
+                event.reason = "Stopped responding".to_owned();
+            }
+        }
+        deaths::add_problems(&self.query, name, events).map_err(|failure| failure.message)
     }
 
     pub(super) fn summary(&self, period: HistoryPeriod) -> Result<HistorySummary, String> {

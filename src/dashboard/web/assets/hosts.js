@@ -20,7 +20,7 @@ export const loadShare = (host) => ratio(host.load, host.cores);
 export function note(host) {
   const age = duration(host.age_seconds);
   if (host.state === "left") return `Shut down ${age} ago`;
-  if (host.status === "down") return `Last seen ${age} ago`;
+  if (host.status === "down") return [`Last seen ${age} ago`, host.note].filter(Boolean).join("; ");
   if (host.state === "late") return `No report for ${age}`;
   return host.note ?? (host.status === "up" && !host.rank ? "Not accepting work" : "");
 }
