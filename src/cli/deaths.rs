@@ -1,11 +1,16 @@
-//! Finds out why a host died. Its event does not say, but the history has the start and end of each problem.
+//! Finds out why a host died. Its event does not say, but the history has the start and end of each problem, and the
+//! daemon keeps the host's last row, with its heaviest consumers.
 
 use std::collections::BTreeMap;
 
 use super::exit::Failure;
 use super::host_query::HostQuery;
 use super::render::history::displayed_reason;
-use crate::model::{HistoryPeriod, HostName, LabEvent};
+use super::render::host_details::Death;
+use crate::model::{HistoryPeriod, HostName, HostState, HostView, LabEvent};
+
+/// A row belongs to a death if they are at most this far apart. A host is dead six report intervals after its last report.
+const ROW_TOLERANCE_SECONDS: u64 = 15 * 60;
 
 /// Whether the host stopped responding. A host that reboots quickly is only suspected.
 pub(crate) fn is_death(event: &LabEvent) -> bool {
@@ -16,6 +21,33 @@ pub(crate) fn is_death(event: &LabEvent) -> bool {
 pub(crate) fn problem_name(event: &LabEvent) -> Option<&str> {
     let name = event.reason.split_once(": ").map_or(event.reason.as_str(), |(name, _)| name);
     matches!(&*event.what, "warning" | "failing" | "recovered").then_some(name)
+}
+
+/// The last death of `host` within four days. `None` if `host` is itself the row with which it died, or if the daemon keeps
+/// no history.
+pub(crate) fn fetch_last_death(query: &HostQuery, host: &HostView) -> Option<Death> {
+    if matches!(host.state, HostState::Suspect | HostState::Dead) && !host.lacks_readings() {
+        return None;
+    }
+    let period = HistoryPeriod::last(HistoryPeriod::DOWN_HOST_SECONDS);
+    let mut deaths = query.fetch_period(Some(host.name.clone()), period).ok()?.events;
+    deaths.retain(is_death);
+    if deaths.is_empty() {
+        return None;
+    }
+    add_problems(query, Some(&host.name), &mut deaths).ok()?;
+
+    // The time and the problems are useful even without a row.
+    let rows = query.settings.request(&query.daemon, |client| client.deaths(&host.name));
+    let rows = rows.map(|answer| answer.reply.hosts).unwrap_or_default();
+    let row_of = |death: &LabEvent| {
+        rows.iter().find(|row| death.ago_seconds.abs_diff(row.age_hundredths / 100) <= ROW_TOLERANCE_SECONDS)
+    };
+
+    // The daemon's row decides, because only the daemon can tell a crash from a false suspicion.
+    let death_with_row = deaths.iter().rfind(|death| row_of(death).is_some());
+    let death = death_with_row.or_else(|| deaths.iter().rfind(|death| death.what == "dead"))?;
+    Some(Death { ago_seconds: death.ago_seconds, problems: death.reason.clone(), last_row: row_of(death).cloned() })
 }
 
 /// Adds to the reason of each death the problems that its host then had. `events` are those of the host `name`, or of all.

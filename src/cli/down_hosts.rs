@@ -79,7 +79,7 @@ pub(crate) fn fetch_expired_hosts(settings: &LoadedSettings, daemon: &DaemonSele
 
 /// A row for each host that the history records as down.
 ///
-/// Its age is that of its last sample. Within a day of that, it keeps its last readings if the daemon has them.
+/// Its age is that of its last sample. It keeps its last readings if the daemon has them.
 pub(crate) fn request_expired_hosts(client: &mut Client) -> Result<Vec<HostView>, ClientError> {
     // `Then(0)` asks for the present state, which includes the hosts that went down in the last four days.
     let mut history = client.history(&HistoryQuery::Then(0))?;
@@ -95,8 +95,7 @@ pub(crate) fn request_expired_hosts(client: &mut Client) -> Result<Vec<HostView>
     let mut hosts = Vec::new();
     for host in &history.hosts {
         let last_event = events.iter().rfind(|event| event.name == host.name);
-        let row = row_without_readings(host, last_event);
-        hosts.push(if row.is_long_gone() { row } else { with_last_readings(row, &last_rows) });
+        hosts.push(with_last_readings(row_without_readings(host, last_event), &last_rows));
     }
     Ok(hosts)
 }

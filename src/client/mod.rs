@@ -30,8 +30,8 @@ use std::time::Duration;
 
 use crate::config::client::{DaemonPortOrSocket, read_settings_files};
 use crate::model::{
-    Checkup, Claim, ClaimAnswer, DaemonStatus, HistoryQuery, HistoryReply, NodeId, OptionalFacts, PlacementCandidate,
-    Timestamp, is_advertisable,
+    Checkup, Claim, ClaimAnswer, DaemonStatus, HistoryQuery, HistoryReply, HostName, NodeId, OptionalFacts,
+    PlacementCandidate, Timestamp, is_advertisable,
 };
 use crate::os::clock;
 use crate::os::net::peer::{PeerConnection, kernel_hides_peers};
@@ -138,15 +138,21 @@ impl Client {
     /// Returns all known hosts, including unavailable ones. Filter them with
     /// [`is_available`](crate::model::HostView::is_available).
     pub fn hosts(&mut self) -> Result<HostTable, ClientError> {
-        match self.exchange(&Request::Hosts)? {
-            Reply::Hosts(table) => Ok(without_unreachable_addresses(table)),
-            other => Err(self.unexpected_reply(other)),
-        }
+        self.request_table(&Request::Hosts)
     }
 
     /// Returns the last readings of the hosts that are down, including those that have expired from the table.
     pub(crate) fn down_hosts(&mut self) -> Result<HostTable, ClientError> {
-        match self.exchange(&Request::DownHosts)? {
+        self.request_table(&Request::DownHosts)
+    }
+
+    /// Returns the readings with which the host `name` last died, even if it is back.
+    pub(crate) fn deaths(&mut self, name: &HostName) -> Result<HostTable, ClientError> {
+        self.request_table(&Request::Deaths(name.clone()))
+    }
+
+    fn request_table(&mut self, request: &Request) -> Result<HostTable, ClientError> {
+        match self.exchange(request)? {
             Reply::Hosts(table) => Ok(without_unreachable_addresses(table)),
             other => Err(self.unexpected_reply(other)),
         }

@@ -127,7 +127,7 @@ impl HostView {
         self.address.is_unspecified()
     }
 
-    /// Whether the history lists this host as down for more than a day, after which no daemon keeps its readings.
+    /// Whether this host lacks readings, and has been down for more than a day.
     pub(crate) fn is_long_gone(&self) -> bool {
         self.lacks_readings() && self.age_hundredths > HistoryPeriod::DAY_SECONDS * 100
     }

@@ -39,8 +39,10 @@ const TABLE_HEADER_BUFFER_BYTES: usize = 64;
 pub enum Request {
     /// The whole table.
     Hosts,
-    /// A table of the last rows of the hosts that have gone down within a day.
+    /// A table of the last rows of the hosts that have gone down within four days.
     DownHosts,
+    /// A table with the row with which this host last died within four days, even if it is back. It has one for each id.
+    Deaths(HostName),
     /// The daemon's status.
     Status,
     /// Reports jobs that are about to start, which count as `pending` load on their hosts. At most [`PLACEMENTS_MAX`],
@@ -138,7 +140,7 @@ impl HostTable {
 /// A reply from the daemon.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
-    /// To [`Request::Hosts`] and [`Request::DownHosts`].
+    /// To [`Request::Hosts`], [`Request::DownHosts`] and [`Request::Deaths`].
     Hosts(HostTable),
     /// To [`Request::Status`].
     Status(Box<DaemonStatus>),
@@ -230,6 +232,7 @@ mod request {
     // `queue` defines 23 to 29.
     pub const JOBS_CODE: u64 = 30;
     pub const DOWN_HOSTS_CODE: u64 = 42;
+    pub const DEATHS_CODE: u64 = 60;
     pub const PLACE_ON_BEST_HOST_CODE: u64 = 36;
     pub const MACHINE_IDENTITY_CODE: u64 = 37;
     pub const GPU_IDS_CODE: u64 = 34;
@@ -277,6 +280,7 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
     match request {
         Request::Hosts => frame(0, request::HOSTS_CODE, |_| {}),
         Request::DownHosts => frame(0, request::DOWN_HOSTS_CODE, |_| {}),
+        Request::Deaths(name) => frame(1, request::DEATHS_CODE, |out| out.text(name.as_str())),
         Request::Status => frame(0, request::STATUS_CODE, |_| {}),
         Request::Checkup => frame(0, request::DIAGNOSTICS_CODE, |_| {}),
         Request::SubmitFacts(facts) => {
@@ -360,6 +364,7 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
     match kind {
         request::HOSTS_CODE => fields.read(0, |_| Ok(Request::Hosts)),
         request::DOWN_HOSTS_CODE => fields.read(0, |_| Ok(Request::DownHosts)),
+        request::DEATHS_CODE => fields.read(1, |reader| Ok(Request::Deaths(reader.name()?))),
         request::STATUS_CODE => fields.read(0, |_| Ok(Request::Status)),
         request::DIAGNOSTICS_CODE => fields.read(0, |_| Ok(Request::Checkup)),
         request::SUBMIT_FACTS_CODE => {

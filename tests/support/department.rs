@@ -35,7 +35,7 @@ const RECORDED_SECONDS: u64 = 6 * DAY;
 
 /// How long a real daemon keeps a down host in its table, and its last readings.
 const TABLE_SECONDS: u64 = 20 * MINUTE;
-const READINGS_SECONDS: u64 = 25 * HOUR;
+const READINGS_SECONDS: u64 = 4 * DAY;
 
 const TREES: [&str; 12] =
     ["alder", "ash", "beech", "birch", "cedar", "elm", "hazel", "larch", "maple", "oak", "pine", "yew"];

@@ -10,6 +10,7 @@
 mod binary_installs;
 mod container;
 mod dashboard;
+mod deaths;
 mod demo;
 mod dns;
 mod doc_pages;

@@ -65,6 +65,16 @@ pub(crate) fn note(host: &HostView) -> Option<String> {
     if parts.is_empty() { None } else { Some(parts.join("; ")) }
 }
 
+/// What is known about a death of a host.
+#[derive(Clone, Debug)]
+pub(crate) struct Death {
+    pub ago_seconds: u64,
+    /// The problems that the host then had, on one line.
+    pub problems: String,
+    /// Its last row before the death, unless the daemon has restarted since or did not see it.
+    pub last_row: Option<HostView>,
+}
+
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     pub lists_consumers: bool,
@@ -79,20 +89,8 @@ pub struct Options {
 #[must_use]
 pub fn host(host: &HostView, job_list: Option<&JobList>, ranking: &Ranking<'_>, options: Options) -> String {
     let Options { lists_consumers, width, format_date, style } = options;
-    let format_section = |title: &str, body: String| {
-        let title = format_rows(
-            &[vec![Cell { text: title.to_owned(), emphasis: Emphasis::Heading }]],
-            &[Alignment::Left],
-            style,
-        );
-        if body.is_empty() {
-            return None;
-        }
-        Some(body.lines().fold(title, |text, line| text + INDENT + line + "\n"))
-    };
-    let row = |label: &str, value: Cell| {
-        format_rows(&[vec![format!("{label:<15}").into(), value]], &[Alignment::Left; 2], style)
-    };
+    let format_section = |title: &str, body: String| format_section(title, &body, style);
+    let row = |label: &str, value: Cell| format_row(label, value, style);
     let mut ordered_fields = FIELDS;
     ordered_fields.sort_by_key(row_position);
     let fields = |target_section: HostDetailSection| -> String {
@@ -106,11 +104,8 @@ pub fn host(host: &HostView, job_list: Option<&JobList>, ranking: &Ranking<'_>, 
     let mut summary = row("State", state_cell(host))
         + &row("Last seen", format!("{} ago", units::format_age(host.age_hundredths)).into())
         + &row("Eligible", describe_eligibility(host, ranking).into());
-    // A down host lacks readings if only the history knows it. After a day, it is also "long gone".
-    if host.is_long_gone() {
-        let text = format!("kept for only a day; see peermon history {} --since 7d", host.name.short());
-        summary += &row("Readings", text.into());
-    } else if host.lacks_readings() {
+    // A down host lacks readings if only the history knows it.
+    if host.lacks_readings() {
         summary += &row("Readings", "none since the local daemon started; see peermon history".to_owned().into());
     } else if !host.state.is_available() {
         let text = format!("from its last report, {} ago", units::format_age(host.age_hundredths));
@@ -146,6 +141,40 @@ pub fn host(host: &HostView, job_list: Option<&JobList>, ranking: &Ranking<'_>, 
         sections.extend(SECTIONS.iter().map(|(kind, title)| format_section(title, fields(*kind))));
     }
     sections.into_iter().flatten().collect::<Vec<_>>().join("\n")
+}
+
+/// The sections about an earlier death of a host, which happened at `time`.
+pub(crate) fn format_death(death: &Death, time: &str, style: ColourStyle) -> String {
+    let problems = if death.problems.is_empty() { "none reported" } else { &death.problems };
+    let mut summary =
+        format_row("Time", format!("{time}, {} ago", units::format_duration(death.ago_seconds)).into(), style)
+            + &format_row("Problems", problems.to_owned().into(), style);
+    if death.last_row.is_none() {
+        let text = "lost; only daemons that have run since then have them";
+        summary += &format_row("Consumers", text.to_owned().into(), style);
+    }
+
+    let consumers = death.last_row.as_ref().and_then(Consumers::from_host);
+    let consumers = consumers.map(|found| consumers::format_table(&found, style)).unwrap_or_default();
+    let sections = [
+        format_section("Last death", &summary, style),
+        format_section("Heaviest consumers when it died", &consumers, style),
+    ];
+    sections.into_iter().flatten().collect::<Vec<_>>().join("\n")
+}
+
+/// `None` if the body is empty.
+fn format_section(title: &str, body: &str, style: ColourStyle) -> Option<String> {
+    if body.is_empty() {
+        return None;
+    }
+    let title = Cell { text: title.to_owned(), emphasis: Emphasis::Heading };
+    let title = format_rows(&[vec![title]], &[Alignment::Left], style);
+    Some(body.lines().fold(title, |text, line| text + INDENT + line + "\n"))
+}
+
+fn format_row(label: &str, value: Cell, style: ColourStyle) -> String {
+    format_rows(&[vec![format!("{label:<15}").into(), value]], &[Alignment::Left; 2], style)
 }
 
 fn format_jobs(list: &JobList, host: &HostView, style: ColourStyle) -> String {

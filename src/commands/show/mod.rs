@@ -11,7 +11,7 @@ use crate::cli::host_table::{local_host, unknown_host_hint};
 use crate::cli::job_list::{JobListCache, OwnGpuCache};
 use crate::cli::local_consumers::LocalConsumers;
 use crate::cli::render::{consumers, host_details, json};
-use crate::cli::time;
+use crate::cli::{deaths, time};
 use crate::client::HostTable;
 use crate::facts::FIELDS;
 use crate::model::HostView;
@@ -63,8 +63,14 @@ pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
         format_date: time::format_local_time,
         style: console.colour_style(),
     };
-    let host_reports: Vec<String> =
-        matching_hosts.into_iter().map(|host| host_details::host(host, jobs.as_deref(), &ranking, options)).collect();
+    let mut host_reports = Vec::new();
+    for host in matching_hosts {
+        host_reports.push(host_details::host(host, jobs.as_deref(), &ranking, options));
+        if let Some(death) = deaths::fetch_last_death(&query, host) {
+            let time = time::format_past_date_time(death.ago_seconds);
+            host_reports.push(host_details::format_death(&death, &time, options.style));
+        }
+    }
     console.print(&host_reports.join("\n"))?;
 
     if let Some(own) = own_consumers {

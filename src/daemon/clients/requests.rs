@@ -27,7 +27,7 @@ use crate::history::History;
 use crate::model::gpu_id::GpuId;
 use crate::model::reservation::{GpuProcess, QueueRequest, SubscriptionTopic};
 use crate::model::{
-    Checkup, ConnectivityTest, DaemonStatus, HostName, IntervalInUse, NodeId, OptionalFacts, PeerFinding,
+    Checkup, ConnectivityTest, DaemonStatus, HostName, HostView, IntervalInUse, NodeId, OptionalFacts, PeerFinding,
     PlacementCandidate, Reachability, RejectCount, Row, SeedFinding, SeedState, Timestamp,
 };
 use crate::os::clock;
@@ -158,6 +158,7 @@ impl RequestHandler {
                 return Ok(self.job_listings.poll(client.user, ticket, scope, &self.core_commands).into());
             }
             Request::DownHosts => Reply::Hosts(self.down_hosts(now)),
+            Request::Deaths(name) => Reply::Hosts(self.deaths(now, &name)),
             Request::Status => Reply::Status(Box::new(self.status(now))),
             Request::Place(placements) => self.record_job_placements(now, client, &placements),
             Request::PlaceOnBest(candidates) => self.place_on_best_host(now, client, &candidates),
@@ -278,12 +279,25 @@ impl RequestHandler {
 
     fn down_hosts(&mut self, now: Timestamp) -> HostTable {
         let snapshot = self.snapshots.current();
+        let hosts = snapshot.down_rows.iter().map(|row| facts::host_view_from_row(row, now)).collect();
+        self.table_of(now, hosts)
+    }
+
+    fn deaths(&mut self, now: Timestamp, name: &HostName) -> HostTable {
+        let snapshot = self.snapshots.current();
+        let rows = snapshot.death_rows.iter().filter(|row| row.card.name == *name);
+        let hosts = rows.map(|row| facts::host_view_from_row(row, now)).collect();
+        self.table_of(now, hosts)
+    }
+
+    fn table_of(&mut self, now: Timestamp, hosts: Vec<HostView>) -> HostTable {
+        let snapshot = self.snapshots.current();
         HostTable {
             own: snapshot.local_id,
             interval_hundredths: to_centiseconds_u32(self.info.interval),
             isolated: snapshot.is_isolated(),
             up_seconds: now.since(self.info.started_at).as_secs(),
-            hosts: snapshot.down_rows.iter().map(|row| facts::host_view_from_row(row, now)).collect(),
+            hosts,
             hanging: Vec::new(),
         }
     }

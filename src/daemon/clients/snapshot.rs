@@ -45,6 +45,8 @@ pub(crate) struct Snapshot {
     pub rows: Vec<Arc<Row>>,
     /// The last rows of the hosts that are down, including those that have expired from `rows`.
     pub down_rows: Vec<Arc<Row>>,
+    /// The rows with which hosts last died, including those that are back.
+    pub death_rows: Vec<Arc<Row>>,
     pub summary: MembershipSummary,
     pub has_cluster_key: bool,
     pub rejected_datagram_counts: Vec<RejectCount>,
@@ -156,6 +158,7 @@ pub(super) mod tests {
             local_id: NodeId::derive([127, 0, 0, 1].into(), 1, 0),
             rows: Vec::new(),
             down_rows: Vec::new(),
+            death_rows: Vec::new(),
             summary: MembershipSummary {
                 hosts,
                 last_heard: None,

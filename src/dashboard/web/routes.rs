@@ -4,7 +4,7 @@ use hyper::StatusCode;
 use hyper::header::ACCEPT;
 use hyper::http::request::Parts;
 use percent_encoding::percent_decode_str;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::access::TcpEndpoints;
 use super::http::{Reply, TEXT_CONTENT_TYPE, header_accepts_token};
@@ -122,11 +122,15 @@ impl WebApp {
         is_own_request: impl FnOnce() -> bool,
     ) -> Result<Value, String> {
         let snapshot = self.source.snapshot_with_down_hosts()?;
-        // A host without an address is known only from the history, and has no fields.
-        let matching_hosts =
-            find_hosts_by_name(&snapshot.table.hosts, name).into_iter().filter(|host| !host.address.is_unspecified());
         // Several hosts can have the same name. Show the one with the newest report.
-        let mut host = matching_hosts.min_by_key(|host| host.age_hundredths).cloned();
+        let host = find_hosts_by_name(&snapshot.table.hosts, name).into_iter().min_by_key(|host| host.age_hundredths);
+        let death = host.and_then(|host| self.source.last_death(host)).map(|death| {
+            let fields = death.last_row.map(|row| self.visible_fields(&row));
+            json!({ "ago_seconds": death.ago_seconds, "problems": death.problems, "fields": fields })
+        });
+
+        // A host that is known only from the history has no fields.
+        let mut host = host.filter(|host| !host.lacks_readings()).cloned();
         let lists_jobs = host.as_ref().is_some_and(|host| host.state.is_available());
 
         // The names of processes are read locally only for the daemon's own host, and only if the user who runs this
@@ -141,16 +145,13 @@ impl WebApp {
             _ => (None, None),
         };
 
-        let mut fields = host.as_ref().map(render::json::host_json_object);
-        if let Some(fields) = &mut fields {
-            fields.retain(|name, _| self.is_field_visible(name));
-        }
         let mut history = self.host_history(name, &snapshot.table, period);
         if let Some(history) = &mut history {
             self.source.explain_departures(Some(&history.hosts[0].name), &mut history.events)?;
         }
         Ok(json!({
-            "fields": fields,
+            "fields": host.map(|host| self.visible_fields(&host)),
+            "death": death,
             "lists_jobs": lists_jobs,
             "history": history,
             "own_consumers": own_consumers,
@@ -200,6 +201,12 @@ impl WebApp {
 
     fn is_field_visible(&self, field: &str) -> bool {
         self.show_users || !UserPresence::FIELDS.contains(&field)
+    }
+
+    fn visible_fields(&self, host: &HostView) -> Map<String, Value> {
+        let mut fields = render::json::host_json_object(host);
+        fields.retain(|name, _| self.is_field_visible(name));
+        fields
     }
 
     fn hosts(&self, table: &HostTable, hosts: &[&HostView]) -> Reply {

@@ -7,6 +7,7 @@ use super::privacy::anonymize_host;
 use crate::cli::host_query::HostQuery;
 use crate::cli::local_consumers::LocalConsumers;
 use crate::cli::render::history::displayed_reason;
+use crate::cli::render::host_details::Death;
 use crate::cli::trends::{LoadTrendByHost, TrendCache};
 use crate::cli::{deaths, down_hosts};
 use crate::client::HostTable;
@@ -114,6 +115,14 @@ impl DataSource {
             }
         }
         deaths::add_problems(&self.query, name, events).map_err(|failure| failure.message)
+    }
+
+    pub(super) fn last_death(&self, host: &HostView) -> Option<Death> {
+        let mut death = deaths::fetch_last_death(&self.query, host)?;
+        if !self.show_users {
+            death.last_row.iter_mut().for_each(anonymize_host);
+        }
+        Some(death)
     }
 
     pub(super) fn summary(&self, period: HistoryPeriod) -> Result<HistorySummary, String> {

@@ -37,7 +37,7 @@ fn job_waits_for_a_host_with_readings() {
 
 #[test]
 fn plain_job_waits_for_a_host_without_readings() {
-    assert_waits_for(&submit(&department::daemon(), ON_YEW), "yew");
+    assert_waits_for(&submit(&department::restarted_daemon(), ON_YEW), "yew");
     assert_waits_for(&submit(&department::restarted_daemon(), ON_OAK), "oak");
 }
 

@@ -1,4 +1,4 @@
-//! Listings show the hosts that are off for four days, alarms for one, and choices never.
+//! Listings and alarms know the hosts that are off for four days, and choices never include them.
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
@@ -44,7 +44,7 @@ fn show_dates_a_crash_before_the_weekend() {
     let details = run(&department::daemon(), "show gpu-4").expect_success().stdout;
     assert!(line_with(&details, "State").ends_with("dead"), "{details}");
     assert!(line_with(&details, "Last seen").contains("3 d"), "{details}");
-    assert!(line_with(&details, "Readings").contains("only a day"), "{details}");
+    assert!(line_with(&details, "Readings").contains("last report"), "{details}");
 }
 
 #[test]
@@ -152,8 +152,7 @@ fn upgrade_check_counts_an_old_host_that_is_off() {
     let outcome = run(&department::daemon(), "upgrade-check");
     assert_eq!(outcome.code, Some(5), "{outcome:?}");
     assert!(line_with(&outcome.stdout, "2.6.0").contains("lab-b12-14"), "{outcome:?}");
-    assert!(line_with(&outcome.stderr, "unknown version").contains("yew"), "{outcome:?}");
-    assert!(!outcome.stdout.contains("yew"), "{outcome:?}");
+    assert!(line_with(&outcome.stderr, "last known version").contains("yew"), "{outcome:?}");
 }
 
 #[test]

@@ -1,10 +1,16 @@
 //! Which networks and address families are published. The known network is 10.0.0.0/24.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use peermon::facts::mark_sshd_missing;
-use peermon::model::{HostState, HostView, NetworkList};
+use peermon::history::History;
+use peermon::model::job::JobList;
+use peermon::model::{DaemonStatus, HostState, HostView, NetworkList, Timestamp};
 use peermon::os::net::addresses::interface_subnets;
 
 use crate::command::check_failure;
+use crate::fake_daemon::{self, DaemonState, status, table};
 use crate::rows::with_facts;
 use crate::support::dns_update::{Updater, host_at, lab_host};
 use crate::support::fake_name_server::{Behavior, FakeServer};
@@ -84,6 +90,39 @@ fn old_rows_of_running_hosts_do_not_count() {
         hosts.push(restarted);
     }
     check_published(&hosts, "-n 3", &[&public[0], &public[1]]);
+}
+
+#[test]
+fn private_lab_stays_private_over_a_weekend() {
+    const HOUR: u64 = 3_600;
+    let time = |hours: u64| Timestamp::ZERO.after(Duration::from_secs(hours * HOUR));
+    let private = [2, 3, 4].map(|number| host_at(number, 0.0, &[&distant(PRIVATE, number)]));
+    let off = private.clone().map(|host| HostView { state: HostState::Left, age_hundredths: 60 * HOUR * 100, ..host });
+    let public = host_at(1, 30.0, &[&distant(PUBLIC, 1)]);
+
+    let mut history = History::new(time(0), 720, false);
+    history.set_sample_interval(Duration::from_secs(HOUR));
+    for hour in 0..=60 {
+        let others = if hour == 0 { &private } else { &off };
+        history.record_host_samples(time(hour), others.iter().chain([&public]).cloned());
+    }
+
+    let running = vec![public, private[0].clone()];
+    let updater = Updater::with_hosts(running.clone());
+    let state = DaemonState {
+        table: table(running),
+        status: DaemonStatus { keyed: true, ..status() },
+        history,
+        now: time(60),
+        down_hosts: table(off[1..].to_vec()).hosts,
+        checkup: None,
+        jobs: JobList::default(),
+    };
+    updater.daemon.set_behavior(fake_daemon::Behavior::Complete(Arc::new(state)));
+
+    let server = FakeServer::start(Behavior::correct());
+    let script = updater.run(&format!("--zone lab.test --server {} --dry-run -n 1", server.address));
+    assert!(script.stdout.contains(&distant(PRIVATE, 2)), "{script:?}");
 }
 
 #[test]

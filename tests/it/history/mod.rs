@@ -1,6 +1,7 @@
 //! A month of history, recorded in virtual time.
 
 mod commands;
+mod deaths;
 mod identity;
 mod retention;
 

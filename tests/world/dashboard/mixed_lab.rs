@@ -6,7 +6,7 @@
 //! | gpu1 | up; its console is unused; out of memory nine hours ago | reserved by ada, reserved by adam, 2 free |
 //! | gpu2 | failing; its console is in use | failed, used by ada without a reservation |
 //! | gpu3 | drained by carol | 2 idle |
-//! | gpu4 | dead for two hours, and drained before that | 2 idle |
+//! | gpu4 | dead for two hours, and drained and too hot before that | 2 idle |
 //! | gpu5 | stopped | 1 idle |
 //! | gpu6 | thrashing | 1 idle |
 //! | node11 | warning; dead for an hour last night | |
@@ -76,6 +76,7 @@ fn hosts_at(seconds_ago: u32) -> Vec<HostView> {
     let at_console = UserPresence { users: 1, console: true, ..UserPresence::default() };
     let gpu2 = with_facts(host("gpu2"), |facts| at_console.add_to_facts(facts, &[]));
     let gpu4 = drained(with_gpus(host("gpu4"), idle_gpus(2), &[]), "carol", "fan");
+    let gpu4 = with_check(gpu4, HealthCheckLevel::Warning, "heat.gpu", "a GPU is too hot");
     let thrashing = Pressure { memory: 60, ..Pressure::default() };
     let node11 = with_check(host("node11"), HealthCheckLevel::Warning, "disk", "4% free");
     let node12 = with_check(host("node12"), HealthCheckLevel::Drained, "nfs", "is stale");

@@ -1,5 +1,6 @@
 //! The dashboard in Chromium. With `PEERMON_BLESS=1`, `overview_shows_totals` rewrites docs/page.png.
 
+mod deaths;
 mod driver;
 pub mod example;
 mod jobs;

@@ -57,7 +57,7 @@ fn events_match_by_kind_reason_and_host() {
     for (filter, hosts) in [
         ("dead", json!(["gpu4", "node11"])),
         ("oom", json!(["gpu1", "gpu1"])),
-        ("gpu[4-5]", json!(["gpu5", "gpu4"])),
+        ("gpu[4-5]", json!(["gpu5", "gpu4", "gpu4"])),
         ("shut down", json!(["gpu5"])),
         ("cores > 4", json!(["gpu1", "gpu1"])),
     ] {

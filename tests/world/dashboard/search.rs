@@ -234,7 +234,7 @@ fn host_that_died_on_friday_is_shown_on_monday() {
     browser.wait_until(&texts_script("td.name"), &json!(dead_hosts));
 
     browser.visit(server.port, "#/gpus");
-    browser.wait_for_text("down, so any GPUs are not listed: yew,gpu-[3-4]");
+    browser.wait_for_text("down, so any GPUs are not listed: gpu-[3-4]");
     browser.visit(server.port, "#/jobs");
     browser.wait_for_text("yew,gpu-[3-4] did not answer");
     browser.visit(server.port, "#/host/yew");

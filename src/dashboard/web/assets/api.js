@@ -146,9 +146,11 @@
 /** @typedef {{ago_seconds: number, name: string, what: string, reason: string}} HostEvent */
 /** @typedef {{since_seconds: number, hosts: {recent: Span, day: Span}[], events: HostEvent[]}} History */
 /** @typedef {{since_seconds: number, events: HostEvent[], total: number, filter_error: string | null}} EventLog */
+/** @typedef {{ago_seconds: number, problems: string, fields: Fields | null}} Death */
 /**
  * @typedef {object} Details
  * @property {Fields | null} fields
+ * @property {Death | null} death Its last death within four days, unless `fields` are those with which it died.
  * @property {boolean} lists_jobs
  * @property {History | null} history
  * @property {Consumer[] | null} own_consumers The viewer's processes, on a host that hides those of other users.

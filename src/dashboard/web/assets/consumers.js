@@ -4,7 +4,7 @@ import { h } from "./dom.js";
 import { bytes } from "./format.js";
 import { table } from "./table.js";
 
-/** @import { Consumer, Details } from "./api.js" */
+/** @import { Consumer, Details, Fields } from "./api.js" */
 /** @import { Column } from "./table.js" */
 
 const HIDDEN_NAME = "(hidden)";
@@ -17,6 +17,9 @@ const COLUMNS = [
   { id: "consumer-memory", title: "Memory", cell: ({ memory_bytes }) => bytes(memory_bytes) },
 ];
 
+/** @param {string} text */
+const notice = (text) => h("p", { class: "notice neutral" }, text);
+
 /**
  * @param {string} title
  * @param {Consumer[]} rows
@@ -25,20 +28,28 @@ function titledTable(title, rows) {
   return [h("h2", {}, title), table(title, COLUMNS, [{ name: "", summary: "", rows }])];
 }
 
-/** @param {Details} details */
-export function consumerSection({ fields, own_consumers, consumers_error }) {
+/**
+ * The table of a host's consumers, and the reasons for anything that it lacks.
+ * @param {string} title
+ * @param {Fields | null} fields
+ */
+export function consumerTable(title, fields) {
   if (!fields?.consumers) return [];
   const { consumers, other_cpus, other_memory_bytes, processes_hidden } = fields;
   const remainder = { user: "(other)", program: "", cpus: other_cpus ?? 0, memory_bytes: other_memory_bytes ?? 0 };
-  const notes = [
-    consumers_error && `The server ${consumers_error}.`,
-    consumers.some(({ user, program }) => user === null || program === null) &&
-      "Names need host.share_users and host.share_programs, and a server that may show users (--people).",
-    processes_hidden && "Other users' processes are hidden (hidepid, or peermon-sense is stopped).",
-  ];
   return [
-    ...titledTable("Heaviest consumers", [...consumers, remainder]),
+    ...titledTable(title, [...consumers, remainder]),
+    consumers.some(({ user, program }) => user === null || program === null) &&
+      notice("Names need host.share_users and host.share_programs, and a server that may show users (--people)."),
+    processes_hidden && notice("Other users' processes are hidden (hidepid, or peermon-sense is stopped)."),
+  ];
+}
+
+/** @param {Details} details */
+export function consumerSection({ fields, own_consumers, consumers_error }) {
+  return [
+    ...consumerTable("Heaviest consumers", fields),
     ...(own_consumers ? titledTable("Your processes", own_consumers) : []),
-    ...notes.map((text) => text && h("p", { class: "notice neutral" }, text)),
+    consumers_error && notice(`The server ${consumers_error}.`),
   ];
 }

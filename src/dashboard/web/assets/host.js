@@ -1,7 +1,7 @@
 // The page of one host.
 
 import { GPU_FIGURES, chart, loadFigure } from "./chart.js";
-import { consumerSection } from "./consumers.js";
+import { consumerSection, consumerTable } from "./consumers.js";
 import { h } from "./dom.js";
 import { eventTable } from "./events.js";
 import { UNKNOWN, bytes, dateTime, duration, percent, plural, ratio } from "./format.js";
@@ -13,7 +13,7 @@ import { route } from "./route.js";
 import { freeGpus, workingGpus } from "./summary.js";
 import { badge, bar, card, panel, placeholder, sshCommand } from "./widgets.js";
 
-/** @import { Details, Fields, Host, Jobs, Resource } from "./api.js" */
+/** @import { Death, Details, Fields, Host, Jobs, Resource } from "./api.js" */
 /** @import { Range } from "./ranges.js" */
 /** @import { Child } from "./dom.js" */
 
@@ -48,6 +48,22 @@ function drainNotice({ drain_reason, drained_by, drained_seconds, drained_until 
     { class: "notice warn" },
     h("b", {}, "Drained", drain_reason && ": ", h("bdi", {}, drain_reason)),
     parts.map((part) => part && ` · ${part}`),
+  );
+}
+
+/**
+ * @param {Death} death
+ * @param {number} fetched The time from which its age counts.
+ */
+function deathSection({ ago_seconds, problems, fields }, fetched) {
+  const time = `${dateTime(fetched - ago_seconds * 1000)}, ${duration(ago_seconds)} ago`;
+  return h(
+    "section",
+    { key: "death", class: "death" },
+    h("p", { class: "notice warn" }, h("b", {}, "Last death"), ` · ${time} · ${problems || "no problem reported"}`),
+    fields
+      ? consumerTable("Heaviest consumers when it died", fields)
+      : h("p", { class: "notice neutral" }, "Its consumers are lost. Only daemons that have run since then have them."),
   );
 }
 
@@ -207,6 +223,7 @@ export function hostPage(host, reply, jobs) {
     ),
     host.status !== "drained" && note(host) && h("p", { class: `notice ${isDown ? "bad" : "warn"}` }, note(host)),
     details?.fields?.drained && drainNotice(details.fields),
+    details?.death && deathSection(details.death, fetched),
     rangeButtons(hostRange(host)),
     charts(hostRange(host), reply),
     !isDown && liveCards(host),
