@@ -10,6 +10,7 @@
 mod clients;
 mod command;
 mod core;
+mod demo_death;
 mod demo_users;
 mod file_limit;
 mod files;
@@ -48,6 +49,7 @@ use crate::os::process::privileges;
 use crate::os::process::restarts::FailedStartCounter;
 use crate::os::shell;
 
+pub use demo_death::{DEMO_DEATH_VAR, encode_demo_death};
 pub use demo_users::{DEMO_USERS_VAR, FIRST_DEMO_UID};
 pub(crate) use files::missing_key_error;
 pub use files::{ConfigFileError, load_keyring, load_seeds, load_valid_ips, trusted_owners};

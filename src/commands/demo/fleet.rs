@@ -22,7 +22,7 @@ use crate::cluster::session::format_key_file;
 use crate::config::Environment;
 use crate::config::paths::{host_state_dir, socket_path};
 use crate::config::values::{DaemonCount, Port};
-use crate::daemon::write_history_file;
+use crate::daemon::{encode_demo_death, write_history_file};
 use crate::history::History;
 use crate::model::{HostView, SeededRng};
 use crate::os::fs::atomic_file;
@@ -111,9 +111,10 @@ impl DemoFleet {
 
         let mut machines: Vec<_> = (0..count).map(|index| DemoMachine::generate(index, &mut fleet.rng)).collect();
         let history = history::simulate_month(&mut machines, port, &mut fleet.rng);
+        let death = encode_demo_death(history::row_at_crash(&machines, port));
         for (index, machine) in machines.into_iter().enumerate() {
             fleet.write_state(index, &machine, &history).map_err(|error| fleet.dir.to_create_dir_error(error))?;
-            let member = fleet.start_daemon(index, machine, port, count)?;
+            let member = fleet.start_daemon(index, machine, port, count, &death)?;
             fleet.members.push(member);
             fleet.advance_counters()?;
         }
@@ -158,6 +159,7 @@ impl DemoFleet {
         machine: DemoMachine,
         port: Port,
         count: usize,
+        death: &str,
     ) -> Result<DemoDaemon, FleetError> {
         let name = host_name(index, count);
         let is_collector = name == COLLECTOR_NAME;
@@ -185,6 +187,7 @@ impl DemoFleet {
             .env("XDG_STATE_HOME", self.dir.path.join(STATE_DIR))
             .env(crate::daemon::EXIT_ON_STDIN_EOF_VAR, "1")
             .env(crate::daemon::DEMO_USERS_VAR, jobs::USERS.join(","))
+            .env(crate::daemon::DEMO_DEATH_VAR, death)
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(File::create(&log).map_err(to_create_dir_error)?)

@@ -5,9 +5,10 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::fleet::{host_name, loopback_address};
+use super::jobs::USERS;
 use super::simulated_host::DemoMachine;
 use crate::config::values::Port;
-use crate::facts::{Drain, Gpu, Gpus, HostFacts};
+use crate::facts::{self, Consumer, Consumers, Drain, Gpu, Gpus, HealthCheckLevel, HealthCheckResult, HostFacts};
 use crate::history::{History, STEP_DURATION};
 use crate::model::{HostState, HostView, SeededRng, Timestamp};
 
@@ -26,6 +27,9 @@ const SIMULATION_STEP: Duration = Duration::from_millis(1_500);
 /// In seconds before the demo: one host runs out of memory, and is then down.
 const MEMORY_LEAK: Range<u32> = 7 * HOUR..11 * HOUR;
 const OUTAGE: Range<u32> = 5 * HOUR..7 * HOUR;
+
+/// A host warns once this fraction of its memory is in use.
+const MEMORY_WARNING_FRACTION: f64 = 0.97;
 
 /// In hours before the demo: the same host was down for a weekend, and a deadline kept all GPUs busy.
 const LONG_OUTAGE_HOURS: Range<u32> = 70..130;
@@ -87,6 +91,28 @@ pub(super) fn simulate_month(machines: &mut [DemoMachine], port: Port, rng: &mut
     history
 }
 
+/// The last row of the crashed host before its outage. One program has taken nearly all of its memory.
+pub(super) fn row_at_crash(machines: &[DemoMachine], port: Port) -> HostView {
+    let index = crashed_host(machines.len());
+    let total_mib = (machines[index].capacity().memory_total_bytes.unwrap_or(0) >> 20) as u32;
+    let usage = |cpu_hundredths, memory_percent: u32| facts::Usage {
+        cpu_hundredths,
+        memory_mib: total_mib * memory_percent / 100,
+    };
+    let consumer = |user: &str, program: &str, usage| Consumer {
+        user: Some(user.to_owned()),
+        program: Some(program.to_owned()),
+        usage,
+    };
+    let list = vec![consumer(USERS[1], "assemble", usage(96, 88)), consumer(USERS[0], "python3", usage(12, 4))];
+
+    let mut row = host_view(index, machines.len(), port);
+    row.state = HostState::Dead;
+    row.age_hundredths = u64::from(OUTAGE.end) * 100;
+    Consumers { list, remainder: usage(5, 7), are_processes_hidden: false }.add_to_host(&mut row);
+    row
+}
+
 fn time_ago(seconds: u32) -> Timestamp {
     Timestamp::ZERO.before(Duration::from_secs(seconds.into()))
 }
@@ -140,6 +166,10 @@ fn set_readings(host: &mut HostView, index: usize, machine: &DemoMachine, usage:
     let mut facts = HostFacts::default();
     Gpus { trouble: None, list: gpus.collect() }.add_to_facts(&mut facts);
 
+    if usage.memory >= MEMORY_WARNING_FRACTION {
+        HealthCheckResult::new(HealthCheckLevel::Warning, "memory", "almost none is available")
+            .add_to_facts(&mut facts);
+    }
     if let Some(reason) = machine.drain_reason(age) {
         Drain::new("demo", reason, 0, None).add_to_facts(&mut facts);
         host.not_offered = true;

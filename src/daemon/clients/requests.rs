@@ -15,6 +15,7 @@ use super::job_lists::JobListingTasks;
 use super::row_cache::RowCache;
 use super::snapshot::{CoreThreadBusyError, NetworkDiagnostics, Snapshot, SnapshotReader};
 use crate::daemon::command::{CoreCommand, ReservationOperation};
+use crate::daemon::demo_death;
 use crate::daemon::files::ConfigFilesInUse;
 use crate::daemon::net::seeds::ResolvedSeedEntry;
 use crate::daemon::reservations::ReservationServiceHandle;
@@ -286,7 +287,10 @@ impl RequestHandler {
     fn deaths(&mut self, now: Timestamp, name: &HostName) -> HostTable {
         let snapshot = self.snapshots.current();
         let rows = snapshot.death_rows.iter().filter(|row| row.card.name == *name);
-        let hosts = rows.map(|row| facts::host_view_from_row(row, now)).collect();
+        let mut hosts: Vec<_> = rows.map(|row| facts::host_view_from_row(row, now)).collect();
+        if hosts.is_empty() {
+            hosts.extend(demo_death::row(name, now.since(self.info.started_at)));
+        }
         self.table_of(now, hosts)
     }
 

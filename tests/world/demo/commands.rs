@@ -229,6 +229,14 @@ fn history_has_month_with_crash() {
 }
 
 #[test]
+fn crash_has_a_cause_and_a_culprit() {
+    let terminal = Terminal::start(8);
+    terminal.check("peermon events | grep dead", "memory: almost none is available");
+    terminal.check("peermon show node7 | sed -n '/Last death/,$p'", "assemble");
+    terminal.stop();
+}
+
+#[test]
 fn memory_peaks_differ_between_hosts() {
     let terminal = Terminal::start(8);
     let summary: Value = serde_json::from_str(&terminal.stdout("peermon history --all --since 30d --json")).unwrap();
