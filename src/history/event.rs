@@ -13,7 +13,7 @@ pub(super) struct Event<'a> {
 
 /// What happened. Files, peers and clients get the text of [`EventKind::as_str`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum EventKind<'a> {
+pub(crate) enum EventKind<'a> {
     Joined,
     Back,
     Drained,
@@ -32,21 +32,23 @@ pub(super) enum EventKind<'a> {
 }
 
 impl<'a> EventKind<'a> {
+    /// The kinds that this version logs.
+    pub const KNOWN: [Self; 11] = [
+        Self::Joined,
+        Self::Back,
+        Self::Drained,
+        Self::Undrained,
+        Self::Suspected,
+        Self::Left,
+        Self::Dead,
+        Self::Unreachable,
+        Self::Problem(Severity::Warning),
+        Self::Problem(Severity::Failing),
+        Self::Recovered,
+    ];
+
     pub fn parse(text: &'a str) -> Self {
-        match text {
-            "joined" => Self::Joined,
-            "back" => Self::Back,
-            "drained" => Self::Drained,
-            "undrained" => Self::Undrained,
-            "suspected" => Self::Suspected,
-            "left" => Self::Left,
-            "dead" => Self::Dead,
-            "unreachable" => Self::Unreachable,
-            "warning" => Self::Problem(Severity::Warning),
-            "failing" => Self::Problem(Severity::Failing),
-            "recovered" => Self::Recovered,
-            other => Self::Other(other),
-        }
+        Self::KNOWN.into_iter().find(|kind| kind.as_str() == text).unwrap_or(Self::Other(text))
     }
 
     pub fn as_str(self) -> &'a str {

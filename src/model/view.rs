@@ -26,6 +26,9 @@ pub enum HostState {
 }
 
 impl HostState {
+    /// All states.
+    pub(crate) const ALL: [Self; 5] = [Self::Fresh, Self::Late, Self::Suspect, Self::Left, Self::Dead];
+
     /// Returns the name used in JSON and CSV.
     #[must_use]
     pub fn as_str(self) -> &'static str {

@@ -15,7 +15,7 @@ use crate::model::job::{JobId, JobList, JobState, JobSummary, Resources, WaitRea
 const JSON_SCHEMA_VERSION: u32 = 1;
 
 /// Stands for the users whose names are hidden.
-const HIDDEN_USER: &str = "(hidden)";
+pub(crate) const HIDDEN_USER: &str = "(hidden)";
 
 const HEADINGS: [&str; 13] = [
     "ID",
@@ -160,7 +160,7 @@ impl JobRow<'_> {
         }
     }
 
-    pub(super) fn reason(self) -> Option<String> {
+    pub(crate) fn reason(self) -> Option<String> {
         if let Some(note) = self.note {
             return Some(note.to_owned());
         }
@@ -242,7 +242,7 @@ pub(super) fn format_duration(seconds: u32) -> String {
 }
 
 /// `2 GPUs, 8 CPUs, 16.0 GiB`, or `-` for nothing.
-pub(super) fn format_resources(Resources { gpus, cpus, memory_mib }: Resources) -> String {
+pub(crate) fn format_resources(Resources { gpus, cpus, memory_mib }: Resources) -> String {
     let count =
         |count: u16, noun: &str| (count > 0).then(|| format!("{count} {noun}{}", if count == 1 { "" } else { "s" }));
     let parts =

@@ -1,10 +1,11 @@
 //! The filter of the dashboard and `top`, which is the same for hosts, GPUs, jobs and events.
 //!
 //! A `--where` expression selects the rows of the hosts that it matches. Other text consists of words, and a row must
-//! match all of them, except that host names form a list. A state, or the whole name of a user or host, finds only that.
-//! Any other word finds the rows that contain it.
+//! match all of them, except that host names form a list. A state, or the whole name of a user or host, finds only that,
+//! and the notes that have it as a whole word. Any other word finds the rows that contain it.
 
 mod rows;
+mod states;
 
 use std::collections::BTreeSet;
 
@@ -16,8 +17,9 @@ use crate::model::job::JobSummary;
 use crate::model::parse::pattern::Pattern;
 use crate::model::{HostName, LabEvent};
 use crate::scheduler::placement::Filter;
-use rows::{CONSOLE_STATES, RowWords, STATES};
-pub(crate) use rows::{availability, is_console_in_use, state_label};
+use rows::RowWords;
+use states::STATES;
+pub(crate) use states::{Condition, availability, is_console_in_use};
 
 /// Bounds the work that one request can cause.
 const FILTER_CHARS_MAX: usize = 500;
@@ -43,7 +45,8 @@ impl Search<'_> {
         let rows: Vec<_> = self.table.hosts.iter().map(to_row).collect();
         let matches = self.select_hardware(&rows)?;
 
-        let needs_console = self.words().iter().any(|word| CONSOLE_STATES.contains(&word.as_str()));
+        let console_states = [Condition::Free.words(), Condition::InUse.words()].concat();
+        let needs_console = self.words().iter().any(|word| console_states.contains(&word.as_str()));
         if needs_console && !self.show_users && !matches.contains(&true) {
             return Err("console use is hidden on this server; try 'low load'".to_owned());
         }
@@ -75,9 +78,7 @@ impl Search<'_> {
 
         let hosts = rows::hosts_by_name(self.table);
         let rows: Vec<_> = jobs.iter().map(|job| RowWords::of_job(job, &hosts)).collect();
-        let mut users = self.users_on_hosts();
-        users.extend(rows.iter().flat_map(|row| row.users.clone()));
-        self.select(&rows, &users)
+        self.select(&rows, &self.known_users(&rows))
     }
 
     /// An event has no user, so a name such as `postgres` is looked for in its reason.
@@ -101,13 +102,16 @@ impl Search<'_> {
         self.text.trim().is_empty()
     }
 
-    fn users_on_hosts(&self) -> BTreeSet<String> {
-        self.table.hosts.iter().flat_map(rows::users_of).collect()
+    /// The users of `rows` and of all hosts.
+    fn known_users(&self, rows: &[RowWords<'_>]) -> BTreeSet<String> {
+        let mut users: BTreeSet<String> = self.table.hosts.iter().flat_map(rows::users_of).collect();
+        users.extend(rows.iter().flat_map(|row| row.users.clone()));
+        users
     }
 
     /// Like [`Self::select`], but a word that finds no host or GPU can also be a field, such as `reboot_required`.
     fn select_hardware(&self, rows: &[RowWords<'_>]) -> Result<Vec<bool>, String> {
-        let matches = self.select(rows, &self.users_on_hosts())?;
+        let matches = self.select(rows, &self.known_users(rows))?;
         let is_state = matches!(&self.words()[..], [word] if STATES.contains(&word.as_str()));
         match self.expression() {
             Ok(filter) if !is_state && !matches.contains(&true) => self.match_expression(&filter, rows),
@@ -174,7 +178,7 @@ impl Search<'_> {
     /// `6000 ada`.
     fn words(&self) -> Vec<String> {
         let models: BTreeSet<String> = self.table.hosts.iter().flat_map(rows::gpu_models).collect();
-        let phrases = || STATES.into_iter().chain(models.iter().map(String::as_str));
+        let phrases = || STATES.iter().copied().chain(models.iter().map(String::as_str));
         let text: String = self.text.trim().chars().take(FILTER_CHARS_MAX).collect();
 
         let mut words: Vec<String> = Vec::new();
@@ -221,16 +225,23 @@ impl<'a> Term<'a> {
     fn matches(&self, row: &RowWords<'_>) -> bool {
         match self {
             // `down` finds the reason "sshd: is down", but not the host downstairs.
-            Self::State(state) => {
-                row.states.contains(&state.as_str()) || row.text.split_whitespace().any(|word| word == state)
-            }
+            Self::State(state) => row.states.contains(&state.as_str()) || contains_word(&row.text, state),
             Self::Hosts(hosts, word) => {
-                row.host_names.iter().any(|name| hosts.contains(name)) || row.users.contains(word)
+                row.host_names.iter().any(|name| hosts.contains(name))
+                    || row.users.contains(word)
+                    || contains_word(&row.note, word)
             }
-            Self::User(name) => row.users.contains(name),
+            Self::User(name) => row.users.contains(name) || contains_word(&row.note, name),
             Self::Text(text) => row.text.contains(text),
         }
     }
+}
+
+/// Whether `word` occurs in `text` other than as part of a longer word or name, such as `warm-up` for `up`.
+fn contains_word(text: &str, word: &str) -> bool {
+    let is_in_word = |char: char| char.is_alphanumeric() || matches!(char, '-' | '_');
+    text.match_indices(word)
+        .any(|(start, _)| !text[..start].ends_with(is_in_word) && !text[start + word.len()..].starts_with(is_in_word))
 }
 
 /// The valid entries of a list such as `login,gpu*,node[1,3]`.

@@ -2,32 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use super::states::{Condition, availability, is_console_in_use};
 use crate::cli::attention;
 use crate::cli::render::gpus::{self, GpuRow};
+use crate::cli::render::host_details;
+use crate::cli::render::jobs::{self, JobRow};
 use crate::client::HostTable;
-use crate::facts::{Consumers, Gpus, Severity, UserPresence, drain_of, unavailable_reason};
+use crate::facts::{Consumers, GpuState, Gpus, Severity, UserPresence, unavailable_reason};
+use crate::history::EventKind;
 use crate::model::job::JobSummary;
 use crate::model::{HostName, HostState, HostView, LabEvent};
-
-/// Every word that a view shows for a state.
-#[rustfmt::skip]
-pub(super) const STATES: [&str; 33] = [
-    // Hosts
-    "up", "down", "drained", "collector", "fresh", "late", "suspect", "left", "shut down", "dead", "warning", "failing",
-    "needs attention", "need attention", "free", "low load", "busy", "unavailable", "in use", "console in use",
-    // GPUs
-    "reserved", "set aside", "failed", "unknown",
-    // Jobs
-    "running", "waiting", "stalled",
-    // Events
-    "joined", "back", "suspected", "unreachable", "undrained", "recovered",
-];
-
-/// The states of a host that tell whether its console is in use.
-pub(super) const CONSOLE_STATES: [&str; 3] = ["free", "in use", "console in use"];
-
-/// From this load per core, in percent, a host is busy. The dashboard's legend shows the same limit.
-const BUSY_LOAD_PERCENT: u32 = 50;
 
 type HostsByName<'a> = BTreeMap<&'a HostName, &'a HostView>;
 
@@ -41,6 +25,8 @@ pub(super) struct RowWords<'a> {
     pub users: Vec<String>,
     /// Its names, labels and the like, one per line.
     pub text: String,
+    /// The part of `text` that is its note or reason.
+    pub note: String,
 }
 
 impl<'a> RowWords<'a> {
@@ -57,14 +43,20 @@ impl<'a> RowWords<'a> {
             row.add_text(&model);
         }
 
-        row.states = health_states(host, table);
+        row.add_note(&note(host));
+
+        row.add_health(host, table);
         let availability = availability(host, show_users);
         row.states.push(availability);
-        if availability == "free" {
-            row.states.push("low load");
+        if availability == Condition::Free.as_str() {
+            row.add_condition(Condition::LowLoad);
         }
         if is_console_in_use(host, show_users) == Some(true) {
-            row.states.extend(["in use", "console in use"]);
+            row.add_condition(Condition::InUse);
+            row.add_text("console");
+        }
+        if gpus::rows(host).iter().any(|gpu| gpu.state == GpuState::Free) {
+            row.add_condition(Condition::FreeGpu);
         }
         row
     }
@@ -74,8 +66,13 @@ impl<'a> RowWords<'a> {
         let mut row = Self::of_name_and_labels(host);
         row.users = gpu.user_names.iter().map(|name| name.to_lowercase()).collect();
         row.add_text(&gpu.model);
-        row.states = health_states(host, table);
+        row.add_note(gpu.note.unwrap_or_default());
+
+        row.add_health(host, table);
         row.states.push(gpu.state_label());
+        if gpu.state == GpuState::Free {
+            row.add_condition(Condition::FreeGpu);
+        }
         row
     }
 
@@ -84,6 +81,12 @@ impl<'a> RowWords<'a> {
         row.users.extend(job.user.as_deref().map(str::to_lowercase));
         row.add_text(&job.id.to_string());
         row.add_text(job.label.as_deref().unwrap_or_default());
+        if job.user.is_none() {
+            row.add_text(jobs::HIDDEN_USER);
+        }
+        row.add_text(&jobs::format_resources(job.resources));
+        row.add_note(&JobRow::from(job).reason().unwrap_or_default());
+
         for name in &job.hosts {
             row.add_host(name, hosts.get(name).copied());
         }
@@ -92,20 +95,44 @@ impl<'a> RowWords<'a> {
 
     /// An event has the state into which it put its host, whatever the present one is.
     pub fn of_event(event: &'a LabEvent, hosts: &HostsByName<'a>) -> Self {
-        let mut states = match event.what.as_str() {
-            "joined" | "back" => vec!["up"],
-            "suspected" => vec!["down", "suspect"],
-            "dead" => vec!["down"],
-            "left" => vec!["down", "shut down"],
-            _ => Vec::new(),
-        };
-        states.push(&event.what);
+        let mut row = Self::default();
+        match EventKind::parse(&event.what) {
+            EventKind::Joined | EventKind::Back => row.add_condition(Condition::Up),
+            EventKind::Suspected => row.states = vec![Condition::Down.as_str(), HostState::Suspect.as_str()],
+            EventKind::Dead => row.add_condition(Condition::Down),
+            EventKind::Left => row.states = vec![Condition::Down.as_str(), Condition::ShutDown.as_str()],
+            _ => {}
+        }
+        row.states.push(&event.what);
 
-        let mut row = Self { states, ..Self::default() };
         row.add_host(&event.name, hosts.get(&event.name).copied());
         row.add_text(&event.what);
-        row.add_text(&event.reason);
+        row.add_note(&event.reason);
         row
+    }
+
+    fn add_health(&mut self, host: &HostView, table: &HostTable) {
+        self.add_condition(Condition::of(host));
+        self.states.push(host.state.as_str());
+        self.states.extend(Severity::worst_on_host(host).map(Severity::as_str));
+        if host.collector && host.state.is_available() {
+            self.add_condition(Condition::Collector);
+        }
+        if host.state == HostState::Left {
+            self.add_condition(Condition::ShutDown);
+        }
+        if !attention::reasons(host, table).is_empty() {
+            self.add_condition(Condition::NeedsAttention);
+        }
+    }
+
+    fn add_condition(&mut self, condition: Condition) {
+        self.states.extend(condition.words());
+    }
+
+    fn add_note(&mut self, note: &str) {
+        self.note = note.to_lowercase();
+        self.add_text(note);
     }
 
     fn add_host(&mut self, name: &'a HostName, host: Option<&'a HostView>) {
@@ -147,52 +174,17 @@ pub(super) fn gpu_models(host: &HostView) -> Vec<String> {
     Gpus::from_host(host).unwrap_or_default().list.iter().map(|gpu| gpu.model.to_lowercase()).collect()
 }
 
-/// The state in one word.
-pub(crate) fn state_label(host: &HostView) -> &'static str {
-    match host.state {
-        HostState::Suspect | HostState::Left | HostState::Dead => "down",
-        HostState::Fresh | HostState::Late if drain_of(host).is_some() => "drained",
-        HostState::Fresh | HostState::Late if host.collector => "collector",
-        HostState::Fresh | HostState::Late => "up",
-    }
-}
-
-/// The word on the host's tile. A host is `free` only if its console is known to be unused.
-pub(crate) fn availability(host: &HostView, show_users: bool) -> &'static str {
-    let console = is_console_in_use(host, show_users);
-    let load_percent = host.load1_hundredths.zip(host.cores).map(|(load, cores)| load / cores.max(1));
-
-    match (state_label(host), Severity::worst_on_host(host)) {
-        _ if host.state == HostState::Left => "left",
-        (state @ ("down" | "drained"), _) | (state @ "collector", None) => state,
-        ("up", _) if console == Some(true) => "in use",
-        (_, Some(severity)) => severity.as_str(),
-        _ if unavailable_reason(host).is_some() => "unavailable",
-        _ if load_percent >= Some(BUSY_LOAD_PERCENT) => "busy",
-        _ if console.is_none() => "low load",
-        _ => "free",
-    }
-}
-
-/// Whether a user is logged in at the console, even if the session is locked. `None` if that is unknown or hidden.
-pub(crate) fn is_console_in_use(host: &HostView, show_users: bool) -> Option<bool> {
-    if !show_users || !host.state.is_available() {
-        return None;
-    }
-    UserPresence::is_seat_taken(host)
-}
-
-fn health_states(host: &HostView, table: &HostTable) -> Vec<&'static str> {
-    let mut states = vec![state_label(host), host.state.as_str()];
-    states.extend(Severity::worst_on_host(host).map(Severity::as_str));
-    if host.collector && host.state.is_available() {
-        states.push("collector");
-    }
-    if host.state == HostState::Left {
-        states.push("shut down");
-    }
-    if !attention::reasons(host, table).is_empty() {
-        states.extend(["needs attention", "need attention"]);
-    }
-    states
+/// The words of the host's note in `top`, and those that `note` in the dashboard's `hosts.js` adds.
+fn note(host: &HostView) -> String {
+    let note = host_details::note(host);
+    let addition = match host.state {
+        HostState::Left => "shut down ago",
+        HostState::Suspect | HostState::Dead => "last seen ago",
+        HostState::Late => "no report for",
+        HostState::Fresh if note.is_none() && !host.collector && unavailable_reason(host).is_some() => {
+            "not accepting work"
+        }
+        HostState::Fresh => "",
+    };
+    format!("{addition}\n{}", note.unwrap_or_default())
 }

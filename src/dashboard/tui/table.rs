@@ -13,7 +13,7 @@ use super::listing::{Listing, Row, SortKey, View};
 use super::theme::{BOLD, FAINT, GREEN, LOAD_COLOUR, Theme, YELLOW, usage_colour};
 use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::{gpus, host_details, units};
-use crate::cli::search;
+use crate::cli::search::Condition;
 use crate::cli::trends::TREND_POINTS;
 use crate::facts::{
     GpuState, Gpus, Problem, QueueState, Severity, UserPresence, disk_used, drain_of, unavailable_reason,
@@ -203,10 +203,10 @@ pub(crate) fn column_at(columns: &[(Column, Range<usize>)], x: usize) -> Option<
 pub(super) fn format_totals(listing: &Listing, indices: &[usize]) -> String {
     let hosts = indices.iter().map(|index| &listing.table.hosts[*index]);
     let mut text = units::format_host_count(indices.len());
-    for state in ["down", "drained"] {
-        let count = hosts.clone().filter(|host| search::state_label(host) == state).count();
+    for state in [Condition::Down, Condition::Drained] {
+        let count = hosts.clone().filter(|host| Condition::of(host) == state).count();
         if count > 0 {
-            text += &format!(", {count} {state}");
+            text += &format!(", {count} {}", state.as_str());
         }
     }
 

@@ -10,7 +10,7 @@ use crate::cli::host_table::is_loopback_only_host;
 use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::render::host_details::note;
-use crate::cli::search::{Search, availability, is_console_in_use, state_label};
+use crate::cli::search::{Condition, Search, availability, is_console_in_use};
 use crate::cli::{attention, down_hosts};
 use crate::facts::{QueueState, Severity, UserPresence, disk_used};
 use crate::model::{HistoryReply, LabEvent, NodeId};
@@ -99,7 +99,7 @@ pub(super) fn overview_json(search: &Search<'_>, ranking: &Ranking<'_>, rooms: &
 
         HostSummary {
             name: host.name.as_str(),
-            status: state_label(host),
+            status: Condition::of(host).as_str(),
             state: host.state.as_str(),
             availability: availability(host, show_users),
             matches: host_matches.as_ref().map_or(true, |matches| matches[index]),

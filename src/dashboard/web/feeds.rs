@@ -12,8 +12,6 @@ use crate::scheduler::placement::find_hosts_by_name;
 /// The default port of node_exporter.
 const NODE_EXPORTER_PORT: u16 = 9100;
 
-const HOST_STATE_NAMES: [&str; 5] = ["fresh", "late", "suspect", "left", "dead"];
-
 /// False if this host may be on the small side of a partition. Hosts that shut down cleanly are no sign of one.
 fn is_in_majority_partition(table: &HostTable) -> bool {
     let live_host_count = table.hosts.iter().filter(|host| host.state.is_available()).count();
@@ -29,8 +27,9 @@ pub(super) fn prometheus_targets_reply(table: &HostTable, port: Option<&str>, st
     let Ok(port) = port.map_or(Ok(NODE_EXPORTER_PORT), str::parse) else {
         return Reply::error(StatusCode::BAD_REQUEST, "port must be a number up to 65535");
     };
-    if state.is_some_and(|state| !HOST_STATE_NAMES.contains(&state)) {
-        return Reply::error(StatusCode::BAD_REQUEST, &format!("state must be one of {}", HOST_STATE_NAMES.join(", ")));
+    let state_names = HostState::ALL.map(HostState::as_str);
+    if state.is_some_and(|state| !state_names.contains(&state)) {
+        return Reply::error(StatusCode::BAD_REQUEST, &format!("state must be one of {}", state_names.join(", ")));
     }
 
     let to_scrape_target = |host: &HostView| {

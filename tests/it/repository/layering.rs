@@ -100,7 +100,18 @@ const LAYERS: &[Layer] = &[
     (
         "cli",
         Kind::Io,
-        &["model", "model::parse", "facts", "scheduler::placement", "os", "sensors", "config", "client", "cli::render"],
+        &[
+            "model",
+            "model::parse",
+            "facts",
+            "scheduler::placement",
+            "os",
+            "sensors",
+            "history",
+            "config",
+            "client",
+            "cli::render",
+        ],
     ),
     (
         "launch",

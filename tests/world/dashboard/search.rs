@@ -18,7 +18,7 @@ const ANSWERS: &[[&str; 5]] = &[
     ["gpu1", "gpu1", "gpu1/0 gpu1/1 gpu1/2 gpu1/3", "metadata train", "gpu1/recovered gpu1/warning"],
     ["gpu2", "gpu2", "gpu2/0 gpu2/1", "", "gpu2/failing"],
     ["gpu3", "gpu3", "gpu3/0 gpu3/1", "", ""],
-    ["gpu4", "gpu4", "", "", "gpu4/dead"],
+    ["gpu4", "gpu4", "", "", "gpu4/dead gpu4/warning"],
     ["gpu5", "gpu5", "", "", "gpu5/left"],
     ["gpu6", "gpu6", "gpu6/0", "", ""],
     ["node11", "node11", "", "", "node11/back node11/dead node11/warning"],
@@ -31,19 +31,26 @@ const ANSWERS: &[[&str; 5]] = &[
     ["shut down", "gpu5", "", "", "gpu5/left"],
     ["drained", "gpu3 node12", "gpu3/0 gpu3/1", "", ""],
     ["collector", "login", "login/0", "", ""],
-    ["warning", "node11", "", "", "gpu1/warning node11/warning"],
+    ["warning", "node11", "", "", "gpu1/warning gpu4/warning node11/warning"],
     ["failing", "gpu2 node12", "gpu2/0 gpu2/1", "", "gpu2/failing node12/failing"],
     ["needs attention", "gpu2 gpu4 node11 node12", "gpu2/0 gpu2/1", "", ""],
-    ["free", "gpu1", "gpu1/2 gpu1/3", "", "node11/warning"],
+    ["free", "gpu1 node11", "gpu1/2 gpu1/3", "", "node11/dead node11/warning"],
+    ["free gpu", "gpu1", "gpu1/2 gpu1/3", "", ""],
+    ["GPUs free", "gpu1", "gpu1/2 gpu1/3", "", ""],
     ["busy", "", "gpu2/1", "", ""],
     ["in use", "gpu2", "", "", ""],
     ["unavailable", "gpu6", "gpu3/0 gpu3/1 gpu6/0 login/0", "", ""],
     ["reserved", "", "gpu1/0 gpu1/1", "", ""],
-    ["failed", "", "gpu2/0", "", "gpu2/failing"],
+    ["failed", "gpu2", "gpu2/0", "", "gpu2/failing"],
     ["running", "", "", "metadata train", ""],
     ["waiting", "", "", "adam-lr3", ""],
     ["back", "", "", "", "node11/back"],
     ["recovered", "", "", "", "gpu1/recovered"],
+    // Notes and reasons
+    ["fan", "gpu4", "", "", ""],
+    ["nfs", "node12", "", "", "node12/failing"],
+    ["short of memory", "", "gpu6/0", "", ""],
+    ["needs 2 GPUs", "", "", "adam-lr3", ""],
     // Several words
     ["node11 dead", "", "", "", "node11/dead"],
     ["gpu3 free", "", "", "", ""],
@@ -51,7 +58,7 @@ const ANSWERS: &[[&str; 5]] = &[
     ["gpu1 ada", "gpu1", "gpu1/0", "train", ""],
     ["gpu2 in use", "gpu2", "", "", ""],
     ["6000 ada gpu6", "gpu6", "gpu6/0", "", ""],
-    ["gpus and drained", "gpu3 gpu4", "gpu3/0 gpu3/1", "", "gpu4/dead"],
+    ["gpus and drained", "gpu3 gpu4", "gpu3/0 gpu3/1", "", "gpu4/dead gpu4/warning"],
     // Parts of names
     ["meta", "", "", "metadata", ""],
     ["node1", "node11 node12", "", "", "node11/back node11/dead node11/warning node12/failing"],
@@ -162,7 +169,10 @@ fn every_word_finds_its_rows_in_every_view() {
         search(&browser, filter, jobs);
         browser.wait_until(&rows_script("Jobs", &["job-name"]), &json!(jobs));
         let running = count_among(jobs, &["train", "metadata"]);
-        browser.wait_until(&card_script("Running"), &json!(format!("{running} jobs")));
+        browser.wait_until(
+            &card_script("Running"),
+            &json!(format!("{running} {}", if running == 1 { "job" } else { "jobs" })),
+        );
     }
 
     open("events");
@@ -171,6 +181,42 @@ fn every_word_finds_its_rows_in_every_view() {
         browser.wait_until(&rows_script("Events", &["name", "event"]), &json!(events));
     }
     browser.check_log();
+}
+
+#[test]
+fn every_word_of_a_note_finds_its_row() {
+    if is_browser_missing() {
+        return;
+    }
+    let daemon = mixed_lab::start();
+    let (server, browser) = open_page(&daemon, "#/hosts");
+    browser.wait_for_text("Not accepting work");
+    let notes = browser.evaluate(&texts_script("td.note"));
+    let names = browser.evaluate(&texts_script("td.name"));
+
+    for (name, note) in names.as_array().unwrap().iter().zip(notes.as_array().unwrap()) {
+        // This leaves out the units of ages.
+        for word in note.as_str().unwrap().split(|char: char| !char.is_alphabetic()).filter(|word| word.len() > 2) {
+            let overview = server.overview(word);
+            let host = overview["hosts"].as_array().unwrap().iter().find(|host| host["name"] == *name).unwrap();
+            assert_eq!(host["matches"], true, "'{word}' of {name}");
+        }
+    }
+}
+
+#[test]
+fn waiting_card_follows_the_filter() {
+    if is_browser_missing() {
+        return;
+    }
+    let daemon = mixed_lab::start();
+    let (server, browser) = open_page(&daemon, "");
+    for (filter, waiting) in
+        [("ada", "0 matching jobs, 0 for GPUs"), ("carol", "1 matching job, 1 for GPUs"), ("", "1 job, 1 for GPUs")]
+    {
+        browser.visit(server.port, &format!("#/gpus?q={filter}"));
+        browser.wait_until(&card_script("Waiting"), &json!(waiting));
+    }
 }
 
 #[test]
@@ -259,7 +305,7 @@ fn only_host_names_follow_into_events() {
     }
     let daemon = mixed_lab::start();
     let (server, browser) = open_page(&daemon, "");
-    for (filter, kept) in [("gpus_free>0", ""), ("free", ""), ("gpu4", "gpu4")] {
+    for (filter, kept) in [("gpus_free>0", ""), ("low+load", ""), ("gpu4", "gpu4")] {
         browser.visit(server.port, &format!("#/hosts?q={filter}"));
         browser.wait_until(&texts_script("td.name"), &json!([if kept.is_empty() { "gpu1" } else { kept }]));
         browser.interact("nav a[href*=events]", None);

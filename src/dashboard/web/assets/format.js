@@ -42,9 +42,13 @@ export function percent(value) {
  * @param {number} number
  * @param {string} noun
  */
-export function plural(number, noun) {
-  return `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
-}
+export const nounFor = (number, noun) => (number === 1 ? noun : `${noun}s`);
+
+/**
+ * @param {number} number
+ * @param {string} noun
+ */
+export const plural = (number, noun) => `${count(number)} ${nounFor(number, noun)}`;
 
 /**
  * @param {number | null} part

@@ -1,7 +1,7 @@
 // One row per GPU, as in `peermon gpus`.
 
 import { h } from "./dom.js";
-import { UNKNOWN, bytes, count, duration, percent, ratio } from "./format.js";
+import { UNKNOWN, bytes, count, duration, nounFor, percent, ratio } from "./format.js";
 import { link, route } from "./route.js";
 import { freeGpuCard, freeGpus, gpuState, labelGroups } from "./summary.js";
 import { table } from "./table.js";
@@ -85,8 +85,9 @@ const key = (gpu) => `${gpu.host} ${gpu.vendor} ${gpu.index}`;
  */
 function waitingCard({ value, error }) {
   if (error || !value) return card("Waiting", UNKNOWN, error ? "cannot list jobs" : "jobs");
-  const waiting = value.jobs.filter((job) => job.state === "waiting");
-  return card("Waiting", count(waiting.length), `jobs, ${count(waiting.filter((job) => job.gpus).length)} for GPUs`);
+  const waiting = value.jobs.filter((job, index) => job.state === "waiting" && value.matches[index]);
+  const noun = nounFor(waiting.length, route.q.trim() ? "matching job" : "job");
+  return card("Waiting", count(waiting.length), `${noun}, ${count(waiting.filter((job) => job.gpus).length)} for GPUs`);
 }
 
 /**

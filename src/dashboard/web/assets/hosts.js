@@ -14,7 +14,7 @@ import { badge, hostLink, meter } from "./widgets.js";
 export const loadShare = (host) => ratio(host.load, host.cores);
 
 /**
- * Explains anything unusual about the host's state.
+ * Explains anything unusual about the host's state. The filter knows these words from `note` in cli/search/rows.rs.
  * @param {Host} host
  */
 export function note(host) {

@@ -1,7 +1,7 @@
 // The running and waiting jobs, and each user's totals.
 
 import { h } from "./dom.js";
-import { UNKNOWN, bytes, count, duration, plural } from "./format.js";
+import { UNKNOWN, bytes, count, duration, nounFor, plural } from "./format.js";
 import { table } from "./table.js";
 import { badge, card, hostLink, placeholder } from "./widgets.js";
 
@@ -101,14 +101,14 @@ const TOTALS_COLUMNS = [
 /** @param {Jobs} data */
 export function jobCards({ users }) {
   /** @param {Exclude<keyof UserTotals, "user">} key */
-  const total = (key) => count(users.reduce((sum, user) => sum + user[key], 0));
+  const total = (key) => users.reduce((sum, user) => sum + user[key], 0);
   return h(
     "div",
     { class: "cards" },
-    card("Running", total("running"), "jobs"),
-    card("GPUs reserved", total("gpus"), "by running jobs"),
-    card("Waiting", total("waiting"), "jobs"),
-    card("GPUs requested", total("gpus_waiting"), "by waiting jobs"),
+    card("Running", count(total("running")), nounFor(total("running"), "job")),
+    card("GPUs reserved", count(total("gpus")), "by running jobs"),
+    card("Waiting", count(total("waiting")), nounFor(total("waiting"), "job")),
+    card("GPUs requested", count(total("gpus_waiting")), "by waiting jobs"),
   );
 }
 

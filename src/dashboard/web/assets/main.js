@@ -97,7 +97,7 @@ async function refresh() {
   await overview.refresh(filterQuery());
   if (route.view === "hosts") await trends.refresh();
   else if (route.view === "jobs") await jobs.refresh(filterQuery());
-  else if (route.view === "gpus" && overview.value?.lists_jobs) await jobs.refresh();
+  else if (route.view === "gpus" && overview.value?.lists_jobs) await jobs.refresh(filterQuery());
   else if (route.view === "events") await Promise.all([events.refresh(eventsQuery()), usage.refresh(periodQuery())]);
   else if (route.view === "usage") await usage.refresh(periodQuery());
   else if (route.view === "host") await details.refresh(detailsQuery());
