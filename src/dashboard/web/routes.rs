@@ -149,11 +149,16 @@ impl WebApp {
         if let Some(history) = &mut history {
             self.source.explain_departures(Some(&history.hosts[0].name), &mut history.events)?;
         }
+        // A retired host has no history in a short period.
+        let month = HistoryPeriod::last(HistoryPeriod::MONTH_SECONDS);
+        let has_history = history.is_some() || self.host_history(name, &snapshot.table, month).is_some();
+
         Ok(json!({
             "fields": host.map(|host| self.visible_fields(&host)),
             "death": death,
             "lists_jobs": lists_jobs,
             "history": history,
+            "has_history": has_history,
             "own_consumers": own_consumers,
             "consumers_error": consumers_error,
         }))

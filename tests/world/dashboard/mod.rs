@@ -189,6 +189,18 @@ fn month_shows_retired_host() {
 }
 
 #[test]
+fn unknown_host_was_never_listed() {
+    if is_browser_missing() {
+        return;
+    }
+    let daemon = example::lab_with_dead_host(9);
+    let (server, browser) = open_page(&daemon, "#/host/node2?range=24h");
+    browser.wait_for_text("no longer listed");
+    browser.visit(server.port, "#/host/node3?range=24h");
+    browser.wait_for_text("No host has this name");
+}
+
+#[test]
 fn host_page_charts_show_gaps_for_missing_data() {
     if is_browser_missing() {
         return;

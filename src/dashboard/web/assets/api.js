@@ -153,6 +153,7 @@
  * @property {Death | null} death Its last death within four days, unless `fields` are those with which it died.
  * @property {boolean} lists_jobs
  * @property {History | null} history
+ * @property {boolean} has_history Whether any period has some.
  * @property {Consumer[] | null} own_consumers The viewer's processes, on a host that hides those of other users.
  * @property {string | null} consumers_error
  */

@@ -142,7 +142,7 @@ function unlistedHostPage(reply) {
   const title = h("h1", {}, route.host || "Host");
   const range = hostRange(undefined);
   if (!details) return [title, charts(range, reply)];
-  if (!details.history && !route.range) return [title, placeholder("No host has this name.")];
+  if (!details.has_history) return [title, placeholder("No host has this name.")];
   const events = details.history?.events ?? [];
   return [
     title,
