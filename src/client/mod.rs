@@ -30,8 +30,8 @@ use std::time::Duration;
 
 use crate::config::client::{DaemonPortOrSocket, read_settings_files};
 use crate::model::{
-    Checkup, Claim, ClaimAnswer, DaemonStatus, HistoryQuery, HistoryReply, HostName, NodeId, OptionalFacts,
-    PlacementCandidate, Timestamp, is_advertisable,
+    Checkup, DaemonStatus, HistoryQuery, HistoryReply, HostName, NodeId, OptionalFacts, PlacementCandidate, Timestamp,
+    is_advertisable,
 };
 use crate::os::clock;
 use crate::os::net::peer::{PeerConnection, kernel_hides_peers};
@@ -209,14 +209,6 @@ impl Client {
         }
     }
 
-    /// Requests a reservation on `host`. Returns `None` until the host has replied; poll with the same request.
-    pub(crate) fn claim(&mut self, host: NodeId, claim: Claim) -> Result<Option<ClaimAnswer>, ClientError> {
-        match self.exchange(&Request::Claim(host, claim))? {
-            Reply::Claimed(answer) => Ok(answer),
-            other => Err(self.unexpected_reply(other)),
-        }
-    }
-
     /// Drains the daemon's host, or lifts the drain if `order` is `None`. Requires root or the daemon's user.
     pub fn drain(&mut self, order: Option<DrainOrder>) -> Result<(), ClientError> {
         self.send_update(&Request::Drain(order))
@@ -323,7 +315,6 @@ impl Client {
             | Reply::Checkup(_)
             | Reply::Ack
             | Reply::Claimed(_)
-            | Reply::Held(_)
             | Reply::Queue(_)
             | Reply::Jobs(_)
             | Reply::GpuProcesses(_)

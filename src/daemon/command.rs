@@ -10,7 +10,7 @@ use crate::cluster::session::Keyring;
 use crate::config::DaemonSettings;
 use crate::config::seeds::HostAddress;
 use crate::facts::FactSource;
-use crate::model::reservation::{HoldReservationRequest, QueueRequest, SubscriptionTopic};
+use crate::model::reservation::{QueueRequest, SubscriptionTopic};
 use crate::model::{BackfillMessage, Claim, NetworkList, NodeId, OptionalFacts};
 use crate::scheduler::placement::pending::{AdvertisedJobs, ClientProcess, UserId};
 use crate::wire::client::Reply;
@@ -52,8 +52,6 @@ pub(super) struct ReloadedConfig {
 pub(super) enum ReservationOperation {
     /// Asks this or another host for a reservation.
     Claim(NodeId, Claim),
-    /// Takes over or renews a reservation on this host.
-    Hold(HoldReservationRequest),
     /// Uses this daemon's queue of waiting jobs, or claims or holds a reservation with a job's details.
     Queue(QueueRequest),
     /// Ends the reservation with this request number.

@@ -20,7 +20,7 @@ use super::waker::{Waker, WakingSender};
 use crate::cluster::gossip::NodeInput;
 use crate::config::DaemonSettings;
 use crate::facts::{HostFacts, QueueState, SchedulingPolicy};
-use crate::model::job::{HostedJob, JobId, WAITING_JOBS_PER_USER_MAX, default_hosted_job};
+use crate::model::job::{HostedJob, WAITING_JOBS_PER_USER_MAX};
 use crate::model::reservation::{
     HoldReservationAnswer, HoldReservationRequest, QueueReply, QueueRequest, SubscriptionTopic,
 };
@@ -135,11 +135,6 @@ impl ReservationService {
             ReservationOperation::Claim(host, claim) => {
                 let answer = endpoint.forward_claim(now, local_id, &OutgoingClaim { host, claim, details: None }, pid);
                 Reply::Claimed(answer.map(|(answer, _)| answer))
-            }
-            ReservationOperation::Hold(hold) => {
-                let owner = ReservationOwner { uid, pid, name: self.names.get(uid) };
-                let job = default_hosted_job(JobId::from_random(hold.request));
-                Reply::Held(answer_hold_request(endpoint, local_id, hold, owner, job))
             }
             ReservationOperation::Queue(request) => self.answer_queue_request(endpoint, local_id, uid, pid, request),
             ReservationOperation::Subscribe(SubscriptionTopic::Queue(token)) => {
@@ -308,6 +303,7 @@ fn read_clocks() -> ClockReadings {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::job::{JobId, default_hosted_job};
 
     #[test]
     fn new_job_needs_the_right_daemon() {

@@ -23,10 +23,7 @@ use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::gpu_id::GpuId;
 use crate::model::job::JobList;
 use crate::model::job_list::JobScope;
-use crate::model::reservation::{
-    GpuProcess, HoldReservationAnswer, HoldReservationRequest, ProcessToken, QueueReply, QueueRequest,
-    SubscriptionTopic,
-};
+use crate::model::reservation::{GpuProcess, ProcessToken, QueueReply, QueueRequest, SubscriptionTopic};
 
 /// The length of a frame's header.
 pub const FRAME_HEADER_LEN: usize = 4;
@@ -68,8 +65,6 @@ pub enum Request {
     HistorySummary(HistoryPeriod),
     /// Only the gaps of a `HistorySummary`: the periods in which nothing is known about a host.
     HistoryGaps(HistoryPeriod),
-    /// Takes over, renews or restores a reservation on this host.
-    Hold(HoldReservationRequest),
     /// Ends the reservation with this request number.
     Release(u64),
     /// Asks for one [`Reply::Ack`] now and one for each later event.
@@ -160,8 +155,6 @@ pub enum Reply {
     HistorySummary(Box<HistorySummary>),
     /// To [`Request::HistoryGaps`].
     HistoryGaps(Vec<UnobservedPeriod>),
-    /// To [`Request::Hold`].
-    Held(HoldReservationAnswer),
     /// To [`Request::GpuProcesses`].
     GpuProcesses(Vec<GpuProcess>),
     /// To [`Request::Queue`], unless [`Reply::Ack`] is enough.
@@ -222,7 +215,6 @@ mod request {
     pub const EVENTS_PERIOD_CODE: u64 = 39;
     pub const HISTORY_SUMMARY_CODE: u64 = 40;
     pub const HISTORY_GAPS_CODE: u64 = 43;
-    pub const HOLD_RESERVATION_CODE: u64 = 16;
     pub const RELEASE_RESERVATION_CODE: u64 = 17;
     pub const SUBSCRIBE_GPU_SAMPLE_REQUESTS_CODE: u64 = 18;
     pub const SUBSCRIBE_QUEUE_WAKE_UPS_CODE: u64 = 19;
@@ -250,7 +242,6 @@ mod reply {
     pub const HISTORY_CODE: u64 = 7;
     pub const HISTORY_SUMMARY_CODE: u64 = 40;
     pub const HISTORY_GAPS_CODE: u64 = 43;
-    pub const HOLD_RESERVATION_ANSWER_CODE: u64 = 16;
     pub const GPU_PROCESSES_CODE: u64 = 17;
     // `queue` defines 22 to 27.
     pub const JOBS_CODE: u64 = 30;
@@ -285,9 +276,6 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
         Request::Checkup => frame(0, request::DIAGNOSTICS_CODE, |_| {}),
         Request::SubmitFacts(facts) => {
             frame(1, request::SUBMIT_FACTS_CODE, |out| table::write_optional_facts(out, facts))
-        }
-        Request::Hold(hold_request) => {
-            frame(hold::HOLD_REQUEST_FIELD_COUNT, request::HOLD_RESERVATION_CODE, |out| hold::write(out, hold_request))
         }
         Request::Release(number) => frame(1, request::RELEASE_RESERVATION_CODE, |out| out.uint(*number)),
         Request::Subscribe(SubscriptionTopic::Sample) => frame(0, request::SUBSCRIBE_GPU_SAMPLE_REQUESTS_CODE, |_| {}),
@@ -370,7 +358,6 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
         request::SUBMIT_FACTS_CODE => {
             fields.read(1, |reader| Ok(Request::SubmitFacts(table::read_optional_facts(reader)?)))
         }
-        request::HOLD_RESERVATION_CODE => fields.read(hold::HOLD_REQUEST_FIELD_COUNT, hold::read).map(Request::Hold),
         request::RELEASE_RESERVATION_CODE => fields.read(1, |reader| reader.uint()).map(Request::Release),
         request::SUBSCRIBE_GPU_SAMPLE_REQUESTS_CODE => {
             fields.read(0, |_| Ok(Request::Subscribe(SubscriptionTopic::Sample)))
@@ -423,9 +410,6 @@ pub fn encode_reply(reply: &Reply) -> Vec<u8> {
         Reply::Status(status) => frame(1, reply::STATUS_CODE, |out| out.serde_value(status)),
         Reply::PlacedOn(host) => frame(1, reply::CHOSEN_HOST_CODE, |out| out.id(*host)),
         Reply::Placed => frame(0, reply::PLACEMENTS_RECORDED_CODE, |_| {}),
-        Reply::Held(answer) => {
-            frame(hold::ANSWER_FIELD_COUNT, reply::HOLD_RESERVATION_ANSWER_CODE, |out| hold::write_answer(out, *answer))
-        }
         Reply::GpuProcesses(processes) => {
             frame(1, reply::GPU_PROCESSES_CODE, |out| hold::write_processes(out, processes))
         }
@@ -466,9 +450,6 @@ pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
         reply::STATUS_CODE => fields.read(1, |reader| Ok(Reply::Status(reader.serde_value()?))),
         reply::CHOSEN_HOST_CODE => fields.read(1, |reader| Ok(Reply::PlacedOn(reader.id()?))),
         reply::PLACEMENTS_RECORDED_CODE => fields.read(0, |_| Ok(Reply::Placed)),
-        reply::HOLD_RESERVATION_ANSWER_CODE => {
-            fields.read(hold::ANSWER_FIELD_COUNT, hold::read_answer).map(Reply::Held)
-        }
         reply::GPU_PROCESSES_CODE => fields.read(1, hold::read_processes).map(Reply::GpuProcesses),
         reply::GPU_IDS_CODE => {
             fields.read(1, |reader| GpuId::decode_all(reader.bytes()?).ok_or(CborError::OutOfRange)).map(Reply::GpuIds)

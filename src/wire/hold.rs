@@ -1,9 +1,6 @@
 //! Encodes a holder's request and its answer in the client protocol, and the list of GPU processes. A *holder* is the
 //! process that keeps a reservation alive while its job runs.
 //!
-//! Requests and answers each have two readers. One is for the message that reserves only GPUs. The other is for the
-//! message of a job, which may have no GPUs.
-//!
 //! A mask has one bit for each of 16 GPUs, so it is below `Claim::JOB_SLOT`, the next bit. A running job without GPUs
 //! sends exactly `JOB_SLOT` as its `active_gpu_mask`.
 
@@ -23,14 +20,7 @@ pub(super) fn write(out: &mut Writer, hold: &HoldReservationRequest) {
     out.uint(hold.age_seconds);
 }
 
-/// Reads a request that concerns only GPUs.
 pub(super) fn read(reader: &mut Reader<'_>) -> Result<HoldReservationRequest, CborError> {
-    let hold = read_job_hold_request(reader)?;
-    if hold.active_gpu_mask < Claim::JOB_SLOT { Ok(hold) } else { Err(CborError::OutOfRange) }
-}
-
-/// Like `read`, but `active_gpu_mask` may also be `Claim::JOB_SLOT`.
-pub(super) fn read_job_hold_request(reader: &mut Reader<'_>) -> Result<HoldReservationRequest, CborError> {
     let hold = HoldReservationRequest {
         host: reader.id()?,
         request: reader.uint()?,
@@ -57,16 +47,7 @@ pub(super) fn write_answer(out: &mut Writer, answer: HoldReservationAnswer) {
     fields.into_iter().for_each(|field| out.uint(field));
 }
 
-/// Reads an answer that concerns only GPUs, in which a held reservation must have at least one.
 pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<HoldReservationAnswer, CborError> {
-    match read_job_hold_answer(reader)? {
-        HoldReservationAnswer::Held { devices: 0, .. } => Err(CborError::OutOfRange),
-        answer => Ok(answer),
-    }
-}
-
-/// Like `read_answer`, but also accepts a reservation without GPUs.
-pub(super) fn read_job_hold_answer(reader: &mut Reader<'_>) -> Result<HoldReservationAnswer, CborError> {
     match [reader.uint::<u32>()?, reader.uint()?, reader.uint()?] {
         [0, devices @ 0..Claim::JOB_SLOT, idle_seconds] => Ok(HoldReservationAnswer::Held { devices, idle_seconds }),
         [1, 0, 0] => Ok(HoldReservationAnswer::NotReady),
@@ -96,22 +77,14 @@ pub(super) fn read_processes(reader: &mut Reader<'_>) -> Result<Vec<GpuProcess>,
 mod tests {
     use super::*;
     use crate::model::NodeId;
-    use crate::model::reservation::SubscriptionTopic;
+    use crate::model::job::{JobId, default_hosted_job};
+    use crate::model::reservation::{QueueReply, QueueRequest, SubscriptionTopic};
     use crate::wire::client::{Reply, Request, decode_reply, decode_request, encode_reply, encode_request};
     use crate::wire::samples::decode_hex;
 
     #[test]
     fn reservation_hold_frame_encoding_is_stable() {
-        let hold = HoldReservationRequest {
-            host: NodeId::from_u64(1),
-            request: 2,
-            acceptable_gpus: 7,
-            count: 1,
-            active_gpu_mask: 4,
-            age_seconds: 9,
-        };
         for (request, body) in [
-            (Request::Hold(hold), "88 01 10 46 000000000001 02 07 01 04 09"),
             (Request::Release(2), "83 01 11 02"),
             (Request::Subscribe(SubscriptionTopic::Sample), "82 01 12"),
             (Request::Subscribe(SubscriptionTopic::Waiter(5)), "83 01 13 05"),
@@ -120,20 +93,29 @@ mod tests {
             assert_eq!(decode_request(&decode_hex(body)), Ok(request));
         }
         for (answer, body) in [
-            (HoldReservationAnswer::Held { devices: 4, idle_seconds: 3 }, "85 01 10 00 04 03"),
-            (HoldReservationAnswer::NotReady, "85 01 10 01 00 00"),
-            (HoldReservationAnswer::Unavailable, "85 01 10 02 00 00"),
-            (HoldReservationAnswer::WrongDaemon, "85 01 10 03 00 00"),
+            (HoldReservationAnswer::Held { devices: 4, idle_seconds: 3 }, "86 01 1819 00 04 03 f6"),
+            (HoldReservationAnswer::NotReady, "86 01 1819 01 00 00 f6"),
+            (HoldReservationAnswer::Unavailable, "86 01 1819 02 00 00 f6"),
+            (HoldReservationAnswer::WrongDaemon, "86 01 1819 03 00 00 f6"),
         ] {
-            assert_eq!(encode_reply(&Reply::Held(answer))[4..], decode_hex(body));
-            assert_eq!(decode_reply(&decode_hex(body)), Ok(Reply::Held(answer)));
+            let reply = Reply::Queue(QueueReply::Held(answer, None));
+            assert_eq!(encode_reply(&reply)[4..], decode_hex(body));
+            assert_eq!(decode_reply(&decode_hex(body)), Ok(reply));
         }
-        assert!(
-            decode_request(
-                &encode_request(&Request::Hold(HoldReservationRequest { active_gpu_mask: 1 << 16, ..hold }))[4..]
-            )
-            .is_err()
-        );
+    }
+
+    #[test]
+    fn hold_of_a_seventeenth_gpu_is_rejected() {
+        let hold = HoldReservationRequest {
+            host: NodeId::from_u64(1),
+            request: 2,
+            acceptable_gpus: 7,
+            count: 1,
+            active_gpu_mask: 1 << 17,
+            age_seconds: 9,
+        };
+        let request = Request::Queue(QueueRequest::Hold(hold, default_hosted_job(JobId::from_random(1))));
+        assert!(decode_request(&encode_request(&request)[4..]).is_err());
     }
 
     #[test]

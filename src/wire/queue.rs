@@ -105,7 +105,7 @@ pub(super) fn decode_request(kind: u64, fields: FrameFieldReader<'_>) -> Result<
             ))
         }),
         request::HOLD_JOB_CODE => fields.read(hold::HOLD_REQUEST_FIELD_COUNT + 1, |reader| {
-            Ok(QueueRequest::Hold(hold::read_job_hold_request(reader)?, read_hosted_job(reader)?))
+            Ok(QueueRequest::Hold(hold::read(reader)?, read_hosted_job(reader)?))
         }),
         kind => Err(FrameError::UnknownKind(kind)),
     }
@@ -143,7 +143,7 @@ pub(super) fn decode_reply(kind: u64, fields: FrameFieldReader<'_>) -> Result<Qu
             Ok(QueueReply::Claimed(claim::read_answer(reader)?, claim::read_answer_details(reader)?))
         }),
         reply::JOB_HELD_CODE => fields.read(hold::ANSWER_FIELD_COUNT + 1, |reader| {
-            Ok(QueueReply::Held(hold::read_job_hold_answer(reader)?, reader.optional_uint()?))
+            Ok(QueueReply::Held(hold::read_answer(reader)?, reader.optional_uint()?))
         }),
         reply::RESERVED_GPUS_CODE => fields.read(1, Reader::uint).map(QueueReply::ReservedGpus),
         reply::QUEUE_FULL_CODE => fields.read(1, Reader::uint).map(QueueReply::Full),

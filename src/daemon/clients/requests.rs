@@ -175,7 +175,6 @@ impl RequestHandler {
             Request::Claim(host, claim) => {
                 self.handle_reservation_request(now, client, ReservationOperation::Claim(host, claim))
             }
-            Request::Hold(hold) => self.handle_reservation_request(now, client, ReservationOperation::Hold(hold)),
             Request::Queue(request) => {
                 self.handle_reservation_request(now, client, ReservationOperation::Queue(request))
             }
@@ -375,12 +374,8 @@ impl RequestHandler {
 
         // Requests of *holders*, the processes that keep a running job's reservation, are counted separately. A user's
         // waiting jobs therefore cannot lock out the running ones.
-        let is_from_holder = matches!(
-            operation,
-            ReservationOperation::Hold(_)
-                | ReservationOperation::Release(_)
-                | ReservationOperation::Queue(QueueRequest::Hold(..))
-        );
+        let is_from_holder =
+            matches!(operation, ReservationOperation::Release(_) | ReservationOperation::Queue(QueueRequest::Hold(..)));
         let request_count = self.reservation_request_counts.entry((client.user, is_from_holder)).or_default();
         *request_count += 1;
         if *request_count > RESERVATION_REQUESTS_MAX {

@@ -251,7 +251,7 @@ impl ReservationRequester {
 
         // `track` records the claim, so that a signal handler can withdraw it.
         let send = || daemon.client.claim_for_job(host, claim, self.job.clone(), self.waiter.intent(host));
-        self.open_claims.track(host, claim, send).unwrap_or_else(|error| {
+        self.open_claims.track(host, claim, self.job.clone(), send).unwrap_or_else(|error| {
             daemon.error = Some(error);
             None
         })

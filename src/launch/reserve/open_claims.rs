@@ -8,17 +8,18 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::cli::host_query::HostQuery;
 use crate::client::{Client, ClientError};
+use crate::model::job::{ClaimIntent, JobRequest};
 use crate::model::{Claim, NodeId};
 
-/// The last claim that was sent to each host. Clones share their content.
+/// The last claim that was sent to each host, with its job. Clones share their content.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct OpenClaims(Arc<Mutex<BTreeMap<NodeId, Claim>>>);
+pub(crate) struct OpenClaims(Arc<Mutex<BTreeMap<NodeId, (Claim, JobRequest)>>>);
 
 impl OpenClaims {
     /// Records `claim` and sends it with `send`. A withdrawal cannot overtake it.
-    pub(super) fn track<T>(&self, host: NodeId, claim: Claim, send: impl FnOnce() -> T) -> T {
+    pub(super) fn track<T>(&self, host: NodeId, claim: Claim, job: JobRequest, send: impl FnOnce() -> T) -> T {
         let mut claims = self.lock();
-        claims.insert(host, claim);
+        claims.insert(host, (claim, job));
         send()
     }
 
@@ -28,19 +29,19 @@ impl OpenClaims {
         let mut claims = std::mem::take(&mut *guard);
         std::mem::forget(guard);
 
-        claims.retain(|_, claim| claim.count > 0);
+        claims.retain(|_, (claim, _)| claim.count > 0);
         if claims.is_empty() {
             return Ok(());
         }
 
         let mut client = Client::connect(&query.daemon, &query.settings.environment)?;
-        for (host, claim) in claims {
-            client.claim(host, claim.cancellation())?;
+        for (host, (claim, job)) in claims {
+            client.claim_for_job(host, claim.cancellation(), job, ClaimIntent::default())?;
         }
         Ok(())
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Claim>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, (Claim, JobRequest)>> {
         self.0.lock().expect("a panic ends the process")
     }
 }

@@ -45,7 +45,7 @@ pub struct OutgoingClaim {
     pub host: NodeId,
     /// The claim.
     pub claim: Claim,
-    /// `None` for a *plain* claim, such as the cancellation that a command sends on a signal.
+    /// `None` for a *plain* claim, which only a command of 3.1.0 sends, to cancel on a signal.
     pub details: Option<ClaimDetails>,
 }
 

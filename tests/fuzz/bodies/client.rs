@@ -77,7 +77,6 @@ pub fn reply(bytes: &[u8]) -> bool {
         | Reply::Claimed(_)
         | Reply::HistorySummary(_)
         | Reply::HistoryGaps(_)
-        | Reply::Held(_)
         | Reply::GpuProcesses(_)
         | Reply::GpuIds(_)
         | Reply::MachineIdentity(_)

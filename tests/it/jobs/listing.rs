@@ -99,15 +99,27 @@ fn job_listing_reports_unresponsive_host() {
     assert!(stdout.contains("node2 did not answer") && stdout.contains("1 job: 0 running, 1 waiting"), "{stdout}");
 }
 
+/// A job that has no name, and reserves no CPUs or memory.
+fn plain_job() -> HostedJob {
+    HostedJob {
+        id: JobId::from_random(1),
+        label: String::new(),
+        resources: Resources::default(),
+        hosts: 1,
+        time_limit_seconds: None,
+        leader_pid: 1,
+    }
+}
+
 #[test]
-fn plain_hold_is_listed_as_a_job() {
+fn hold_without_a_claim_is_listed_as_a_job() {
     let cluster = Cluster::start(&[0, 2]);
     let (host, request) = (cluster.hosts[1].id(), 7);
     let hold =
         HoldReservationRequest { host, request, acceptable_gpus: 1, count: 1, active_gpu_mask: 1, age_seconds: 60 };
     let own = format!(r#""user_names":["{}"]"#, processes::user_name(privileges::current_uid()));
     cluster.hosts[0].wait_until("gpus --json", |stdout| {
-        exchange(&cluster.hosts[1], &Request::Hold(hold));
+        exchange(&cluster.hosts[1], &Request::Queue(QueueRequest::Hold(hold, plain_job())));
         stdout.matches(&own).count() == 1
     });
     let user = processes::user_name(privileges::current_uid());
@@ -131,19 +143,11 @@ fn holder_is_published_only_if_shared() {
             active_gpu_mask: 0,
             age_seconds: 0,
         };
-        let job = HostedJob {
-            id: JobId::from_random(1),
-            label: String::new(),
-            resources: Resources::default(),
-            hosts: 1,
-            time_limit_seconds: None,
-            leader_pid: 1,
-        };
 
         // The daemon looks the name up in the background.
         let own_name = format!(r#""user":"{}""#, processes::user_name(privileges::current_uid()));
         host.wait_until("jobs --json", |stdout| {
-            exchange(&host, &Request::Queue(QueueRequest::Hold(hold, job.clone())));
+            exchange(&host, &Request::Queue(QueueRequest::Hold(hold, plain_job())));
             stdout.contains(&own_name)
         });
 
@@ -154,7 +158,8 @@ fn holder_is_published_only_if_shared() {
         assert_eq!(public_list.jobs[0].user.is_some(), is_shared, "{settings}");
 
         let gpu = eventually(|| {
-            exchange(&host, &Request::Hold(HoldReservationRequest { request: 8, active_gpu_mask: 1, ..hold }));
+            let hold = HoldReservationRequest { request: 8, active_gpu_mask: 1, ..hold };
+            exchange(&host, &Request::Queue(QueueRequest::Hold(hold, plain_job())));
             let table = host.client().hosts().unwrap();
             let gpus = Gpus::from_host_including_unusable(&table.hosts[0]).unwrap_or_default();
             gpus.list.into_iter().find(|gpu| gpu.reserved).ok_or("no GPU is reserved".to_owned())
