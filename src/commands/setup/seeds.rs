@@ -32,50 +32,82 @@ pub(super) fn wait_until_joined(
 ) -> Result<(), Failure> {
     let addresses: Vec<HostAddress> =
         seeds.iter().filter_map(|seed| HostAddress::parse(seed, settings.port).ok()).collect();
-    let unknown_key_count = || {
-        let rejects = connect().and_then(|mut client| client.status()).ok()?.rejects;
-        rejects.into_iter().find(|reject| reject.reason == RejectReason::UnknownKey.as_str())
+    let count_before = unknown_key_count(&connect);
+    let Some(silence) = wait_for_answer(&addresses, &connect) else { return Ok(()) };
+    let key_failure = |seed| {
+        let daemon_pid = connect().and_then(|mut client| client.status()).ok().map(|status| status.pid);
+        other_key_failure(seed, settings, daemon_pid)
     };
-    let count_before = unknown_key_count();
 
-    let mut has_closed_port = false;
-    let mut first_other_seed = None;
-    let has_peer = || connect().and_then(|mut client| client.hosts()).is_ok_and(|table| table.hosts.len() > 1);
+    // The daemon counts a seed's refusal as a datagram with an unknown key.
+    if let Some(count) = unknown_key_count(&connect).filter(|count| Some(count) != count_before.as_ref())
+        && let Some(refusing_seed) = addresses.iter().find(|seed| is_sender(seed, &count))
+    {
+        return Err(key_failure(refusing_seed));
+    }
+
+    // Without a refusal, nothing shows that datagrams get through, so the hint begins with the firewall.
+    if let Some(ignoring_seed) = silence.ignoring_seed(&connect) {
+        let failure = key_failure(ignoring_seed);
+        let requirement = firewall_requirement(settings);
+        let hint = format!(
+            "check that {requirement}, and that its valid_ips.txt admits this host; otherwise, {}",
+            failure.hint
+        );
+        return Err(Failure { hint, ..failure });
+    }
+
+    console.print_stderr(&no_response_message(seeds, settings));
+    Ok(())
+}
+
+/// What was learnt while no seed answered.
+struct Silence<'a> {
+    /// The first seed that is not this host.
+    first_seed: Option<&'a HostAddress>,
+    /// Whether a seed's gossip port was closed, so that no daemon runs there.
+    has_closed_port: bool,
+}
+
+impl<'a> Silence<'a> {
+    /// The seed that seems to run a daemon, but to ignore this host.
+    ///
+    /// A seed sends no refusal to an address that it excludes. If this host has other peers, the failed join would then
+    /// look like a success.
+    fn ignoring_seed(&self, connect: impl Fn() -> Result<Client, ClientError>) -> Option<&'a HostAddress> {
+        self.first_seed.filter(|seed| is_inviting(seed) || !self.has_closed_port && has_peer(&connect) && is_up(seed))
+    }
+}
+
+/// Returns `None` as soon as this host has joined, or if it is the only seed itself.
+fn wait_for_answer(seeds: &[HostAddress], connect: impl Fn() -> Result<Client, ClientError>) -> Option<Silence<'_>> {
+    let mut silence = Silence { first_seed: None, has_closed_port: false };
     let started = Instant::now();
     while started.elapsed() < PEER_DISCOVERY_TIMEOUT {
         if let Ok(checkup) = connect().and_then(|mut client| client.checkup()) {
-            let states: Vec<SeedState> = addresses.iter().map(|seed| state_of(seed, &checkup.seeds)).collect();
+            let states: Vec<SeedState> = seeds.iter().map(|seed| state_of(seed, &checkup.seeds)).collect();
             // A peer alone proves nothing, because this host may belong to another network.
             let may_be_peer = states.iter().any(|state| matches!(state, SeedState::Answers | SeedState::NotAsked));
-            if states.iter().all(|state| *state == SeedState::Own) || may_be_peer && has_peer() {
-                return Ok(());
+            if states.iter().all(|state| *state == SeedState::Own) || may_be_peer && has_peer(&connect) {
+                return None;
             }
-            has_closed_port |= states.contains(&SeedState::Refuses);
-            first_other_seed = addresses.iter().find(|seed| state_of(seed, &checkup.seeds) != SeedState::Own);
+
+            silence.has_closed_port |= states.contains(&SeedState::Refuses);
+            silence.first_seed = seeds.iter().find(|seed| state_of(seed, &checkup.seeds) != SeedState::Own);
         }
         thread::sleep(POLL_INTERVAL);
     }
+    Some(silence)
+}
 
-    // The daemon counts a seed's refusal as a datagram with an unknown key.
-    let new_count = unknown_key_count().filter(|count| Some(count) != count_before.as_ref());
-    let refusing_seed = addresses.iter().find(|seed| new_count.as_ref().is_some_and(|count| is_sender(seed, count)));
-    // A seed sends no refusal to an address that it excludes. Peers then make a failed join look like a success.
-    let ignores_us = |seed: &&HostAddress| is_inviting(seed) || !has_closed_port && has_peer() && is_up(seed);
-    if let Some(seed) = refusing_seed.or_else(|| first_other_seed.filter(ignores_us)) {
-        let daemon_pid = connect().and_then(|mut client| client.status()).ok().map(|status| status.pid);
-        let mut failure = other_key_failure(seed, settings, daemon_pid);
-        // Only a refusal shows that datagrams get through.
-        if refusing_seed.is_none() {
-            let requirement = firewall_requirement(settings);
-            failure.hint = format!(
-                "check that {requirement}, and that its valid_ips.txt admits this host; otherwise, {}",
-                failure.hint
-            );
-        }
-        return Err(failure);
-    }
-    console.print_stderr(&no_response_message(seeds, settings));
-    Ok(())
+fn has_peer(connect: impl Fn() -> Result<Client, ClientError>) -> bool {
+    connect().and_then(|mut client| client.hosts()).is_ok_and(|table| table.hosts.len() > 1)
+}
+
+/// The datagrams with an unknown key that the daemon has rejected.
+fn unknown_key_count(connect: impl Fn() -> Result<Client, ClientError>) -> Option<RejectCount> {
+    let rejects = connect().and_then(|mut client| client.status()).ok()?.rejects;
+    rejects.into_iter().find(|reject| reject.reason == RejectReason::UnknownKey.as_str())
 }
 
 /// Waits until the daemon lists its own host, which it does only after trying to resolve its seeds. Returns the last
