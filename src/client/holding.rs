@@ -4,19 +4,20 @@
 use super::{Client, ClientError};
 use crate::model::gpu_id::GpuId;
 use crate::model::job::HostedJob;
-use crate::model::reservation::{GpuProcess, HoldReservationAnswer, HoldReservationRequest, QueueReply, QueueRequest};
+use crate::model::reservation::{
+    GpuProcess, HoldReservationAnswer, HoldReservationRequest, JobLimits, QueueReply, QueueRequest,
+};
 use crate::wire::client::{Reply, Request};
 
 impl Client {
     /// Takes over or renews a reservation on the daemon's host, or restores it after the daemon has restarted.
-    /// Also returns the host's `max_job_time` in seconds.
     pub(crate) fn hold_job(
         &mut self,
         hold: HoldReservationRequest,
         job: HostedJob,
-    ) -> Result<(HoldReservationAnswer, Option<u32>), ClientError> {
+    ) -> Result<(HoldReservationAnswer, JobLimits), ClientError> {
         match self.exchange(&Request::Queue(QueueRequest::Hold(hold, job)))? {
-            Reply::Queue(QueueReply::Held(answer, max_job_time)) => Ok((answer, max_job_time)),
+            Reply::Queue(QueueReply::Held(answer, limits)) => Ok((answer, limits)),
             other => Err(self.unexpected_reply(other)),
         }
     }

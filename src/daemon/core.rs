@@ -41,6 +41,7 @@ use crate::cluster::gossip::NodeInput;
 use crate::config::{DaemonConfigSources, DaemonSettings};
 use crate::facts::{self, FactSource, HostFacts, UserPresence};
 use crate::model::gpu_id::GpuId;
+use crate::model::gpu_share::ShareableGpu;
 use crate::model::{Destination, Message, OptionalFacts, Row, Timestamp};
 use crate::os::clock::{self, ClockJumpDetector};
 use crate::os::net::addresses;
@@ -304,7 +305,7 @@ impl CoreThread {
             self.update_gpu_locks();
             let mut gpu_sample = HostFacts::default();
             self.external_facts.add_to_facts(now, &mut gpu_sample);
-            self.transport.membership.handle_gpu_sample(now, &gpu_sample);
+            self.transport.membership.handle_gpu_sample(now, &gpu_sample, ShareableGpu::from_sensor_facts(facts));
         }
     }
 

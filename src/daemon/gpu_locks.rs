@@ -8,7 +8,8 @@
 //!   one that cannot take the lock withdraws its grant.
 //! - `Job`: the holder takes it. It decides any remaining conflict.
 //! - `Next`: a daemon takes it while its requests wait for a GPU that another network has. The other networks then
-//!   leave that GPU to it. Otherwise a network with a long queue would always be first to grant the GPU again.
+//!   leave that GPU to it. Otherwise a network with a long queue would always be first to grant the GPU again. A
+//!   network that shares the GPU grants no further shares of it.
 //!
 //! `GpuLocks::update` takes this daemon's locks, *probes* (tests) the others, and enters the GPUs of other networks in
 //! the ledger as reserved. See `docs/internals/reservations.md`.
@@ -27,7 +28,7 @@ use crate::model::Timestamp;
 use crate::model::gpu_id::GpuId;
 use crate::os::clock;
 use crate::os::gpu_lock::{GpuLock, GpuLockKind, GpuLockProber, GpuLockState};
-use crate::scheduler::reservation::ledger::GrantedGpuMasks;
+use crate::scheduler::reservation::ledger::{GrantedGpuMasks, OtherNetworkLocks};
 
 /// Least time between probes while no request waits. These probes cause no wake-up of their own.
 const IDLE_PROBE_INTERVAL: Duration = Duration::from_millis(500);
@@ -62,6 +63,8 @@ pub(super) struct GpuLocks {
     next_locks: BTreeMap<GpuId, (GpuLock, Timestamp)>,
     /// The locks that keep this network from a GPU, by slot.
     other_network_locks: BTreeMap<u8, OtherNetworkLock>,
+    /// What the ledger was last told about them.
+    reported_locks: OtherNetworkLocks,
     /// The ledger's granted and held GPUs at the last probe.
     ledger_state: GrantedGpuMasks,
     probed_at: Timestamp,
@@ -104,15 +107,19 @@ impl GpuLocks {
 
         self.ledger_state = state;
         self.probed_at = now;
-        if let Err(error) = self.lock_and_probe(now, ledger.wanted_gpus())
-            && !std::mem::replace(&mut self.has_logged_failure, true)
-        {
-            warn!("cannot lock GPUs, so other networks on this machine may reserve the same ones: {error}");
+        let shared_gpu_mask = ledger.shared_gpus();
+        match self.lock_and_probe(now, ledger.wanted_gpus()).and_then(|()| self.probe_next_locks(shared_gpu_mask)) {
+            Ok(awaited_gpu_mask) => self.report_to_ledger(now, transport, awaited_gpu_mask),
+            Err(error) if !std::mem::replace(&mut self.has_logged_failure, true) => {
+                warn!("cannot lock GPUs, so other networks on this machine may reserve the same ones: {error}");
+            }
+            Err(_) => {}
         }
 
         let to_reservation = |(slot, OtherNetworkLock { uid, since, .. }): (&u8, &OtherNetworkLock)| {
             let name = uid.and_then(|uid| self.names.get(uid));
-            GpuReservation { gpus: 1 << slot, user: if shares_user_names { name } else { None }, since: *since }
+            let user = if shares_user_names { name } else { None };
+            GpuReservation { gpus: 1 << slot, user, since: *since, share_left_mib: None }
         };
         let reservations: Vec<GpuReservation> = self.other_network_locks.iter().map(to_reservation).collect();
         if reservations != self.published {
@@ -185,6 +192,28 @@ impl GpuLocks {
 
         self.other_network_locks = conflicting_locks;
         Ok(())
+    }
+
+    /// The GPUs in `gpu_mask` for which another network waits.
+    fn probe_next_locks(&mut self, gpu_mask: u32) -> io::Result<u32> {
+        let mut awaited_gpu_mask = 0;
+        for id in self.ids.iter().filter(|id| id.mask() & gpu_mask != 0) {
+            if self.prober.probe(*id, GpuLockKind::Next)? != GpuLockState::Free {
+                awaited_gpu_mask |= id.mask();
+            }
+        }
+        Ok(awaited_gpu_mask)
+    }
+
+    fn report_to_ledger(&mut self, now: Timestamp, transport: &mut Transport, awaited_gpu_mask: u32) {
+        let jobs = self.other_network_locks.iter().filter_map(|(slot, lock)| Some((lock.uid?, 1 << slot))).collect();
+        let locks = OtherNetworkLocks { jobs, awaited_gpu_mask };
+        if locks != self.reported_locks {
+            self.reported_locks = locks.clone();
+            transport
+                .membership
+                .update_reservations(now, |endpoint| endpoint.ledger.set_other_network_locks(now, locks));
+        }
     }
 
     /// Returns the lock by which another network keeps this one from the GPU, with the user if it is a `Job` lock. Also

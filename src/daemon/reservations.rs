@@ -19,10 +19,10 @@ use super::net::transport::Transport;
 use super::waker::{Waker, WakingSender};
 use crate::cluster::gossip::NodeInput;
 use crate::config::DaemonSettings;
-use crate::facts::{HostFacts, QueueState, SchedulingPolicy};
+use crate::facts::{GpuReservation, HostFacts, QueueState, SchedulingPolicy};
 use crate::model::job::{HostedJob, WAITING_JOBS_PER_USER_MAX};
 use crate::model::reservation::{
-    HoldReservationAnswer, HoldReservationRequest, QueueReply, QueueRequest, SubscriptionTopic,
+    HoldReservationAnswer, HoldReservationRequest, JobLimits, QueueReply, QueueRequest, SubscriptionTopic,
 };
 use crate::model::{NodeId, Timestamp};
 use crate::os::clock;
@@ -101,8 +101,7 @@ impl ReservationServiceHandle {
 /// A change of this state causes a report to the other hosts.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct ReportedState {
-    reserved_gpus: u32,
-    gpus_with_user_name: u32,
+    gpu_reservations: Vec<GpuReservation>,
     queue: QueueState,
 }
 
@@ -198,7 +197,12 @@ impl ReservationService {
             QueueRequest::Hold(hold, job) => {
                 let owner = ReservationOwner { uid, pid, name: self.names.get(uid) };
                 let answer = answer_hold_request(endpoint, local_id, hold, owner, job);
-                Some(QueueReply::Held(answer, endpoint.ledger.limits().max_job_time_seconds))
+                let limits = JobLimits {
+                    max_job_time_seconds: endpoint.ledger.limits().max_job_time_seconds,
+                    gpu_memory_mib: endpoint.ledger.gpu_memory_limit_mib(hold.request),
+                    other_users_gpus: endpoint.ledger.gpus_held_by_others(uid),
+                };
+                Some(QueueReply::Held(answer, limits))
             }
             QueueRequest::ReservedGpus => Some(QueueReply::ReservedGpus(endpoint.ledger.reserved_gpus())),
         };
@@ -235,13 +239,8 @@ impl ReservationService {
             return;
         }
 
-        let mut state = ReportedState { queue: transport.membership.queue_state(), ..ReportedState::default() };
-        for (devices, _, user) in transport.membership.reservations().ledger.reservations() {
-            state.reserved_gpus |= devices;
-            if user.is_some() {
-                state.gpus_with_user_name |= devices;
-            }
-        }
+        let gpu_reservations = transport.membership.reservations().ledger.reservations().collect();
+        let state = ReportedState { gpu_reservations, queue: transport.membership.queue_state() };
         self.is_report_due |= state != self.state_at_last_tick;
         self.state_at_last_tick = state;
 

@@ -65,8 +65,8 @@ pub use fact::{FIRST_OPTIONAL_FACT_NUMBER, Fact, FactKind};
 pub use fields::{FIELDS, Field, HostDetailSection, Unit, UnknownField, Value, field_list_help};
 pub use flags::HostFlags;
 pub use gpus::{
-    DriverFault, GPUS_MAX, Gpu, GpuPublisher, GpuRequest, GpuRequestError, GpuReservation, GpuState, GpuUnusableReason,
-    GpuVendor, Gpus, gpu_inventory,
+    ComputeProcess, DriverFault, GPUS_MAX, Gpu, GpuPublisher, GpuRequest, GpuRequestError, GpuReservation, GpuState,
+    GpuUnusableReason, GpuVendor, Gpus, gpu_inventory,
 };
 pub use isolation::{is_isolated, mark_isolated};
 pub use placement_summary::PlacementSummary;
@@ -129,6 +129,7 @@ pub const FACTS: &[Fact] = &[
     disk_used::DISK_USED_FACT,
     users::SHARED_ACCOUNT_FACT,
     recent_load::PEAK_FACT,
+    gpus::SHARES_FACT,
     users::SEAT_FACT,
 ];
 

@@ -12,8 +12,8 @@ use crate::model::{HostView, OptionalFacts};
 const POLICY_FACT_NUMBER: u32 = 36;
 const QUEUE_STATE_FACT_NUMBER: u32 = 37;
 
-/// The first number of the policy. Peers ignore a policy that states less.
-const SCHEDULER_PROTOCOL_VERSION: u32 = 1;
+/// The first number of the policy. 3.1.0 states 1, and knows no GPU shares.
+const SCHEDULER_PROTOCOL_VERSION: u32 = 2;
 
 /// Any change of the policy is broadcast at once.
 pub(super) const POLICY_FACT: Fact = Fact::optional(
@@ -57,15 +57,18 @@ impl SchedulingPolicy {
     /// The same from a host's metadata facts.
     #[must_use]
     pub fn from_facts(metadata: &OptionalFacts) -> Option<Self> {
-        let [level, gpus, seconds] = read_numbers(metadata.get(POLICY_FACT_NUMBER)?)?;
-        if level < SCHEDULER_PROTOCOL_VERSION {
-            return None;
-        }
-
+        let [_, gpus, seconds] = read_numbers(metadata.get(POLICY_FACT_NUMBER)?)?;
         Some(Self {
             max_gpus_per_user: u8::try_from(gpus).ok().filter(|gpus| *gpus > 0),
             max_job_time_seconds: Some(seconds).filter(|seconds| *seconds > 0),
         })
+    }
+
+    /// Whether `host` can read a claim for a GPU share. Any other host must be asked for a whole GPU.
+    #[must_use]
+    pub fn grants_shares(host: &HostView) -> bool {
+        let numbers = host.further.get(POLICY_FACT_NUMBER).and_then(read_numbers);
+        numbers.is_some_and(|[version]| version >= SCHEDULER_PROTOCOL_VERSION)
     }
 
     /// Adds the policy to this host's facts.
@@ -185,7 +188,7 @@ mod tests {
         let mut facts = HostFacts::default();
         assert_eq!(SchedulingPolicy::from_facts(&facts.metadata_facts), None);
         SchedulingPolicy::default().add_to_facts(&mut facts);
-        assert_eq!(facts.metadata_facts.get(POLICY_FACT_NUMBER), Some(&[1][..]));
+        assert_eq!(facts.metadata_facts.get(POLICY_FACT_NUMBER), Some(&[2][..]));
         assert_eq!(SchedulingPolicy::from_facts(&facts.metadata_facts), Some(SchedulingPolicy::default()));
     }
 

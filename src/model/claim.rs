@@ -82,6 +82,8 @@ pub struct ClaimDetails {
     pub followers: u32,
     /// What the waiter wants from this host.
     pub intent: ClaimIntent,
+    /// The size in `--gpu share:SIZE`, or zero.
+    pub gpu_share_mib: u32,
 }
 
 /// An interactive request backdates its submission by this much (ten years). A claim has no other mark by which a host
@@ -106,6 +108,7 @@ impl ClaimDetails {
             turn_unix_seconds: u64::MAX,
             followers: 0,
             intent: ClaimIntent::default(),
+            gpu_share_mib: 0,
         }
     }
 

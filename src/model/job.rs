@@ -112,9 +112,22 @@ pub struct Resources {
     pub cpus: u16,
     /// `--memory`
     pub memory_mib: u32,
+    /// The size in `--gpu share:SIZE`, for which `gpus` is 1. Zero if the GPUs are reserved whole.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub gpu_share_mib: u32,
+}
+
+fn is_zero(number: &u32) -> bool {
+    *number == 0
 }
 
 impl Resources {
+    /// The same amounts, with a whole GPU in place of a share.
+    #[must_use]
+    pub fn with_whole_gpus(self) -> Self {
+        Self { gpu_share_mib: 0, ..self }
+    }
+
     /// Whether nothing is reserved.
     #[must_use]
     pub fn is_empty(&self) -> bool {

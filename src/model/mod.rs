@@ -14,6 +14,7 @@ mod checkup;
 mod claim;
 #[doc(hidden)]
 pub mod gpu_id;
+pub mod gpu_share;
 mod history;
 mod history_summary;
 mod id_map;

@@ -6,11 +6,17 @@
 //!
 //! The flags use spare bits of a claim's request number and of the `NotNow` answer.
 
+use std::num::NonZeroU32;
+use std::time::Duration;
+
 use crate::model::job::{AnswerDetails, ClaimIntent, HostedJob, JobId, JobRequest, WaitReason};
 use crate::model::{Claim, ClaimAnswer, NodeId};
 
 /// The most GPU processes in one request, which must fit in 4 KiB.
-pub const GPU_PROCESSES_MAX: usize = 256;
+pub const GPU_PROCESSES_MAX: usize = 200;
+
+/// The daemon states the size of a GPU process only for this long after the sample.
+pub const GPU_PROCESS_SIZE_LIFETIME: Duration = Duration::from_secs(2);
 
 /// A process that computes on one of this host's GPUs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +27,8 @@ pub struct GpuProcess {
     pub uid: u32,
     /// A mask with only this GPU's bit set.
     pub gpu: u32,
+    /// The memory that it holds on that GPU. `None` unless that is known for certain, and from a recent sample.
+    pub memory_mib: Option<NonZeroU32>,
 }
 
 /// Set in a `NotNow` answer if the obstacle is brief: the host is sampling its GPUs or has just restarted.
@@ -119,6 +127,17 @@ pub enum HoldReservationAnswer {
     WrongDaemon,
 }
 
+/// What the host allows a job whose reservation it holds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct JobLimits {
+    /// The host's `max_job_time`.
+    pub max_job_time_seconds: Option<u32>,
+    /// The memory that the job's share may use on its GPU. Zero if the job has its GPUs whole, or has none.
+    pub gpu_memory_mib: u32,
+    /// The GPUs on which a job of another user has a reservation, one bit each.
+    pub other_users_gpus: u32,
+}
+
 /// An event to which a client can subscribe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SubscriptionTopic {
@@ -173,7 +192,7 @@ pub enum QueueRequest {
     Claim(NodeId, Claim, JobRequest, ClaimIntent),
     /// Takes over, renews or restores a job's reservation on this host.
     Hold(HoldReservationRequest, HostedJob),
-    /// Asks which GPUs of this host are reserved. The host table can be a second behind.
+    /// Asks which GPUs of this host are reserved. Only the jobs of 3.1.0 do so.
     ReservedGpus,
 }
 
@@ -186,8 +205,8 @@ pub enum QueueReply {
     Position(QueuePosition),
     /// To [`QueueRequest::Claim`]; `None` if the host has not answered yet.
     Claimed(Option<ClaimAnswer>, AnswerDetails),
-    /// To [`QueueRequest::Hold`], with the host's `max_job_time` in seconds.
-    Held(HoldReservationAnswer, Option<u32>),
+    /// To [`QueueRequest::Hold`].
+    Held(HoldReservationAnswer, JobLimits),
     /// To [`QueueRequest::ReservedGpus`], one bit per GPU.
     ReservedGpus(u32),
     /// Nothing was registered, because the user would have more than this many waiting jobs.

@@ -368,7 +368,7 @@ impl SimHost {
                 IoAction::SampleMetrics => {
                     let facts = world.assign_sample_id(self.facts.clone(), self);
                     if let Some(daemon) = &mut self.daemon {
-                        daemon.handle_gpu_sample(now, &facts);
+                        daemon.handle_gpu_sample(now, &facts, Vec::new());
                         daemon.publish_metrics(now, &facts);
                     }
                 }

@@ -86,26 +86,33 @@ pub(super) fn read_answer_details(reader: &mut Reader<'_>) -> Result<AnswerDetai
     Ok(AnswerDetails { reason: read_wait_reason(reader)?, shortfall: reader.optional_uint()? })
 }
 
+/// The size of a share is an added field, for which 3.1.0 would drop the datagram. See `SchedulingPolicy::grants_shares`.
 fn write_detailed_claim(out: &mut Writer, DetailedClaim { claim, details }: &DetailedClaim) {
-    out.array_header(DETAILED_CLAIM_FIELD_COUNT);
-    write(out, claim);
-    out.printable_ascii_text(&details.user, USER_NAME_BYTES_MAX);
-    out.uint(details.job.as_u64());
-    out.uint(details.cpus);
-    out.uint(details.memory_mib);
-    out.uint(details.min_free_memory_mib);
-    out.uint(details.hosts);
-    out.optional_uint(details.time_limit_seconds);
-    out.uint(details.submitted_unix_micros);
-    out.uint(details.turn_unix_seconds);
-    out.uint(details.followers);
-    write_intent(out, details.intent);
+    out.array_with_added_number(DETAILED_CLAIM_FIELD_COUNT, details.gpu_share_mib, |out| {
+        write(out, claim);
+        out.printable_ascii_text(&details.user, USER_NAME_BYTES_MAX);
+        out.uint(details.job.as_u64());
+        out.uint(details.cpus);
+        out.uint(details.memory_mib);
+        out.uint(details.min_free_memory_mib);
+        out.uint(details.hosts);
+        out.optional_uint(details.time_limit_seconds);
+        out.uint(details.submitted_unix_micros);
+        out.uint(details.turn_unix_seconds);
+        out.uint(details.followers);
+        write_intent(out, details.intent);
+    });
 }
 
 pub(super) fn read_detailed_claim(reader: &mut Reader<'_>) -> Result<DetailedClaim, CborError> {
-    reader.expect_array(DETAILED_CLAIM_FIELD_COUNT)?;
-    let claim = read(reader)?;
-    let details = ClaimDetails {
+    let read_fields = |reader: &mut Reader<'_>| Ok((read(reader)?, read_claim_details(reader)?));
+    let ((claim, details), gpu_share_mib) =
+        reader.read_array_with_added_number(DETAILED_CLAIM_FIELD_COUNT, read_fields)?;
+    Ok(DetailedClaim { claim, details: ClaimDetails { gpu_share_mib, ..details } })
+}
+
+fn read_claim_details(reader: &mut Reader<'_>) -> Result<ClaimDetails, CborError> {
+    Ok(ClaimDetails {
         user: reader.printable_ascii_text(USER_NAME_BYTES_MAX)?.to_owned(),
         job: read_job_id(reader)?,
         cpus: reader.uint()?,
@@ -117,8 +124,8 @@ pub(super) fn read_detailed_claim(reader: &mut Reader<'_>) -> Result<DetailedCla
         turn_unix_seconds: reader.uint()?,
         followers: reader.uint()?,
         intent: read_intent(reader)?,
-    };
-    Ok(DetailedClaim { claim, details })
+        gpu_share_mib: 0,
+    })
 }
 
 fn write_detailed_answer(out: &mut Writer, answer: &DetailedAnswer) {

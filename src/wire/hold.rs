@@ -4,12 +4,17 @@
 //! A mask has one bit for each of 16 GPUs, so it is below `Claim::JOB_SLOT`, the next bit. A running job without GPUs
 //! sends exactly `JOB_SLOT` as its `active_gpu_mask`.
 
+use std::num::NonZeroU32;
+
 use crate::model::Claim;
 use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::reservation::{GPU_PROCESSES_MAX, GpuProcess, HoldReservationAnswer, HoldReservationRequest};
 
 pub(super) const HOLD_REQUEST_FIELD_COUNT: usize = 6;
 pub(super) const ANSWER_FIELD_COUNT: usize = 3;
+
+/// The longest list of processes that is accepted. This many fit in a request without their sizes.
+const PROCESS_ROWS_MAX: usize = 256;
 
 pub(super) fn write(out: &mut Writer, hold: &HoldReservationRequest) {
     out.id(hold.host);
@@ -62,15 +67,18 @@ pub(super) fn write_processes(out: &mut Writer, processes: &[GpuProcess]) {
     let processes = &processes[..processes.len().min(GPU_PROCESSES_MAX)];
     out.array_header(processes.len());
     for process in processes {
-        out.array_header(3);
-        [process.pid, process.uid, process.gpu].into_iter().for_each(|field| out.uint(field));
+        out.array_with_added_number(3, process.memory_mib.map_or(0, NonZeroU32::get), |out| {
+            [process.pid, process.uid, process.gpu].into_iter().for_each(|field| out.uint(field));
+        });
     }
 }
 
 pub(super) fn read_processes(reader: &mut Reader<'_>) -> Result<Vec<GpuProcess>, CborError> {
-    let read =
-        |reader: &mut Reader<'_>| Ok(GpuProcess { pid: reader.uint()?, uid: reader.uint()?, gpu: reader.uint()? });
-    reader.bounded_list(GPU_PROCESSES_MAX, |reader| reader.read_extensible_array(3, read))
+    let read_fields = |reader: &mut Reader<'_>| Ok((reader.uint()?, reader.uint()?, reader.uint()?));
+    reader.bounded_list(PROCESS_ROWS_MAX, |reader| {
+        let ((pid, uid, gpu), memory_mib) = reader.read_array_with_added_number(3, read_fields)?;
+        Ok(GpuProcess { pid, uid, gpu, memory_mib: NonZeroU32::new(memory_mib) })
+    })
 }
 
 #[cfg(test)]
@@ -78,7 +86,7 @@ mod tests {
     use super::*;
     use crate::model::NodeId;
     use crate::model::job::{JobId, default_hosted_job};
-    use crate::model::reservation::{QueueReply, QueueRequest, SubscriptionTopic};
+    use crate::model::reservation::{JobLimits, QueueReply, QueueRequest, SubscriptionTopic};
     use crate::wire::client::{Reply, Request, decode_reply, decode_request, encode_reply, encode_request};
     use crate::wire::samples::decode_hex;
 
@@ -93,14 +101,14 @@ mod tests {
             assert_eq!(decode_request(&decode_hex(body)), Ok(request));
         }
         for (answer, body) in [
-            (HoldReservationAnswer::Held { devices: 4, idle_seconds: 3 }, "86 01 1819 00 04 03 f6"),
-            (HoldReservationAnswer::NotReady, "86 01 1819 01 00 00 f6"),
-            (HoldReservationAnswer::Unavailable, "86 01 1819 02 00 00 f6"),
-            (HoldReservationAnswer::WrongDaemon, "86 01 1819 03 00 00 f6"),
+            (HoldReservationAnswer::Held { devices: 4, idle_seconds: 3 }, "01 1819 00 04 03 f6"),
+            (HoldReservationAnswer::NotReady, "01 1819 01 00 00 f6"),
+            (HoldReservationAnswer::Unavailable, "01 1819 02 00 00 f6"),
+            (HoldReservationAnswer::WrongDaemon, "01 1819 03 00 00 f6"),
         ] {
-            let reply = Reply::Queue(QueueReply::Held(answer, None));
-            assert_eq!(encode_reply(&reply)[4..], decode_hex(body));
-            assert_eq!(decode_reply(&decode_hex(body)), Ok(reply));
+            let reply = Reply::Queue(QueueReply::Held(answer, JobLimits::default()));
+            assert_eq!(encode_reply(&reply)[4..], decode_hex(&format!("88 {body} 00 00")));
+            assert_eq!(decode_reply(&decode_hex(&format!("86 {body}"))), Ok(reply));
         }
     }
 
@@ -120,7 +128,7 @@ mod tests {
 
     #[test]
     fn longest_process_list_fits_in_a_request() {
-        let process = GpuProcess { pid: u32::MAX, uid: u32::MAX, gpu: 1 << 15 };
+        let process = GpuProcess { pid: u32::MAX, uid: u32::MAX, gpu: 1 << 15, memory_mib: Some(NonZeroU32::MAX) };
         let frame = encode_request(&Request::SubmitGpuProcesses(vec![process; GPU_PROCESSES_MAX + 1]));
         assert_eq!(decode_request(&frame[4..]), Ok(Request::SubmitGpuProcesses(vec![process; GPU_PROCESSES_MAX])));
     }

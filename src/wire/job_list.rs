@@ -97,15 +97,16 @@ pub fn encode_snapshot(snapshot: &HostJobs) -> Vec<u8> {
 
     out.array_header(snapshot.groups.len());
     for (attributes, jobs) in &snapshot.groups {
-        out.array_header(11);
-        write_job_attributes(&mut out, attributes);
-        out.array_header(jobs.len());
-        for job in jobs {
-            out.array_header(3);
-            out.bytes(&job.id.as_u64().to_be_bytes()[size_of::<u64>() - JOB_ID_BYTES..]);
-            out.uint(job.age_seconds);
-            out.text(&job.label);
-        }
+        out.array_with_added_number(11, attributes.resources.gpu_share_mib, |out| {
+            write_job_attributes(out, attributes);
+            out.array_header(jobs.len());
+            for job in jobs {
+                out.array_header(3);
+                out.bytes(&job.id.as_u64().to_be_bytes()[size_of::<u64>() - JOB_ID_BYTES..]);
+                out.uint(job.age_seconds);
+                out.text(&job.label);
+            }
+        });
     }
 
     out.into_bytes()
@@ -123,18 +124,22 @@ pub fn decode_snapshot(bytes: &[u8]) -> Option<HostJobs> {
 }
 
 fn read_snapshot(reader: &mut Reader<'_>) -> Result<HostJobs, CborError> {
-    let read_group = |reader: &mut Reader<'_>| {
-        let attributes = read_job_attributes(reader)?;
-        Ok((attributes, reader.bounded_list(SNAPSHOT_JOBS_MAX, |reader| reader.read_extensible_array(3, read_job))?))
-    };
-
     Ok(HostJobs {
         capacity: read_resources(reader)?,
         own_gpus: reader.uint()?,
         omitted_jobs: reader.uint()?,
         users: reader.bounded_list(SNAPSHOT_JOBS_MAX, |reader| reader.read_extensible_array(4, read_user))?,
-        groups: reader.bounded_list(SNAPSHOT_JOBS_MAX, |reader| reader.read_extensible_array(11, read_group))?,
+        groups: reader.bounded_list(SNAPSHOT_JOBS_MAX, read_group)?,
     })
+}
+
+fn read_group(reader: &mut Reader<'_>) -> Result<(JobGroupAttributes, Vec<ListedJob>), CborError> {
+    let ((mut attributes, jobs), gpu_share_mib) = reader.read_array_with_added_number(11, |reader| {
+        let attributes = read_job_attributes(reader)?;
+        Ok((attributes, reader.bounded_list(SNAPSHOT_JOBS_MAX, |reader| reader.read_extensible_array(3, read_job))?))
+    })?;
+    attributes.resources.gpu_share_mib = gpu_share_mib;
+    Ok((attributes, jobs))
 }
 
 fn read_user(reader: &mut Reader<'_>) -> Result<ListedUser, CborError> {
@@ -184,7 +189,7 @@ fn read_job(reader: &mut Reader<'_>) -> Result<ListedJob, CborError> {
     Ok(ListedJob { id, age_seconds, label: label.to_owned() })
 }
 
-/// Three fields.
+/// Three fields. The size of a share is not among them, but is added at the end of the enclosing array.
 pub(super) fn write_resources(out: &mut Writer, resources: Resources) {
     out.uint(resources.gpus);
     out.uint(resources.cpus);
@@ -192,7 +197,7 @@ pub(super) fn write_resources(out: &mut Writer, resources: Resources) {
 }
 
 pub(super) fn read_resources(reader: &mut Reader<'_>) -> Result<Resources, CborError> {
-    Ok(Resources { gpus: reader.uint()?, cpus: reader.uint()?, memory_mib: reader.uint()? })
+    Ok(Resources { gpus: reader.uint()?, cpus: reader.uint()?, memory_mib: reader.uint()?, gpu_share_mib: 0 })
 }
 
 fn write_user_name(out: &mut Writer, name: Option<&str>) {
@@ -246,7 +251,7 @@ mod tests {
     }
 
     fn snapshot(user: u32, name: &str, label: &str) -> HostJobs {
-        let resources = Resources { gpus: 2, cpus: 300, memory_mib: 70_000 };
+        let resources = Resources { gpus: 2, cpus: 300, memory_mib: 70_000, gpu_share_mib: 0 };
         let attributes = JobGroupAttributes {
             user: Some(user),
             resources,

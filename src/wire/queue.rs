@@ -13,7 +13,7 @@ use super::{claim, hold};
 use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::job::{HostedJob, JobId, JobRequest, WAITING_JOBS_PER_USER_MAX, is_valid_label};
 use crate::model::reservation::{
-    JOBS_PER_REQUEST_MAX, ProcessToken, QueuePosition, QueueReply, QueueRequest, WaitStatus,
+    JOBS_PER_REQUEST_MAX, JobLimits, ProcessToken, QueuePosition, QueueReply, QueueRequest, WaitStatus,
 };
 
 mod request {
@@ -36,7 +36,7 @@ mod reply {
 }
 
 const JOB_REQUEST_FIELD_COUNT: usize = 10;
-const HELD_JOB_FIELD_COUNT: usize = 8;
+const HOSTED_JOB_FIELD_COUNT: usize = 8;
 
 pub(super) fn encode_request(request: &QueueRequest) -> Vec<u8> {
     match request {
@@ -122,9 +122,11 @@ pub(super) fn encode_reply(reply: &QueueReply) -> Vec<u8> {
             claim::write_answer(out, *answer);
             claim::write_answer_details(out, *details);
         }),
-        QueueReply::Held(answer, max_job_time) => frame(hold::ANSWER_FIELD_COUNT + 1, reply::JOB_HELD_CODE, |out| {
+        QueueReply::Held(answer, limits) => frame(hold::ANSWER_FIELD_COUNT + 3, reply::JOB_HELD_CODE, |out| {
             hold::write_answer(out, *answer);
-            out.optional_uint(*max_job_time);
+            out.optional_uint(limits.max_job_time_seconds);
+            out.uint(limits.gpu_memory_mib);
+            out.uint(limits.other_users_gpus);
         }),
         QueueReply::ReservedGpus(gpu_mask) => frame(1, reply::RESERVED_GPUS_CODE, |out| out.uint(*gpu_mask)),
         QueueReply::Full(limit) => frame(1, reply::QUEUE_FULL_CODE, |out| out.uint(*limit)),
@@ -142,9 +144,12 @@ pub(super) fn decode_reply(kind: u64, fields: FrameFieldReader<'_>) -> Result<Qu
         reply::DETAILED_ANSWER_CODE => fields.read(4, |reader| {
             Ok(QueueReply::Claimed(claim::read_answer(reader)?, claim::read_answer_details(reader)?))
         }),
-        reply::JOB_HELD_CODE => fields.read(hold::ANSWER_FIELD_COUNT + 1, |reader| {
-            Ok(QueueReply::Held(hold::read_answer(reader)?, reader.optional_uint()?))
-        }),
+        reply::JOB_HELD_CODE => {
+            let read = |reader: &mut Reader<'_>| Ok((hold::read_answer(reader)?, reader.optional_uint()?));
+            let ((answer, max_job_time_seconds), [gpu_memory_mib, other_users_gpus]) =
+                fields.read_with_added_numbers(hold::ANSWER_FIELD_COUNT + 1, read)?;
+            Ok(QueueReply::Held(answer, JobLimits { max_job_time_seconds, gpu_memory_mib, other_users_gpus }))
+        }
         reply::RESERVED_GPUS_CODE => fields.read(1, Reader::uint).map(QueueReply::ReservedGpus),
         reply::QUEUE_FULL_CODE => fields.read(1, Reader::uint).map(QueueReply::Full),
         kind => Err(FrameError::UnknownKind(kind)),
@@ -166,19 +171,20 @@ fn read_label(reader: &mut Reader<'_>) -> Result<String, CborError> {
 }
 
 fn write_job_request(out: &mut Writer, job: &JobRequest) {
-    out.array_header(JOB_REQUEST_FIELD_COUNT);
-    out.uint(job.id.as_u64());
-    out.text(&job.label);
-    write_resources(out, job.resources);
-    out.uint(job.min_free_memory_mib);
-    out.uint(job.hosts);
-    out.optional_uint(job.time_limit_seconds);
-    out.uint(job.age_seconds);
-    out.uint(job.shape);
+    out.array_with_added_number(JOB_REQUEST_FIELD_COUNT, job.resources.gpu_share_mib, |out| {
+        out.uint(job.id.as_u64());
+        out.text(&job.label);
+        write_resources(out, job.resources);
+        out.uint(job.min_free_memory_mib);
+        out.uint(job.hosts);
+        out.optional_uint(job.time_limit_seconds);
+        out.uint(job.age_seconds);
+        out.uint(job.shape);
+    });
 }
 
 fn read_job_request(reader: &mut Reader<'_>) -> Result<JobRequest, CborError> {
-    reader.read_extensible_array(JOB_REQUEST_FIELD_COUNT, |reader| {
+    let (mut job, gpu_share_mib) = reader.read_array_with_added_number(JOB_REQUEST_FIELD_COUNT, |reader| {
         Ok(JobRequest {
             id: claim::read_job_id(reader)?,
             label: read_label(reader)?,
@@ -189,21 +195,24 @@ fn read_job_request(reader: &mut Reader<'_>) -> Result<JobRequest, CborError> {
             age_seconds: reader.uint()?,
             shape: reader.uint()?,
         })
-    })
+    })?;
+    job.resources.gpu_share_mib = gpu_share_mib;
+    Ok(job)
 }
 
 fn write_hosted_job(out: &mut Writer, job: &HostedJob) {
-    out.array_header(HELD_JOB_FIELD_COUNT);
-    out.uint(job.id.as_u64());
-    out.text(&job.label);
-    write_resources(out, job.resources);
-    out.uint(job.hosts);
-    out.optional_uint(job.time_limit_seconds);
-    out.uint(job.leader_pid);
+    out.array_with_added_number(HOSTED_JOB_FIELD_COUNT, job.resources.gpu_share_mib, |out| {
+        out.uint(job.id.as_u64());
+        out.text(&job.label);
+        write_resources(out, job.resources);
+        out.uint(job.hosts);
+        out.optional_uint(job.time_limit_seconds);
+        out.uint(job.leader_pid);
+    });
 }
 
 fn read_hosted_job(reader: &mut Reader<'_>) -> Result<HostedJob, CborError> {
-    reader.read_extensible_array(HELD_JOB_FIELD_COUNT, |reader| {
+    let (mut job, gpu_share_mib) = reader.read_array_with_added_number(HOSTED_JOB_FIELD_COUNT, |reader| {
         Ok(HostedJob {
             id: claim::read_job_id(reader)?,
             label: read_label(reader)?,
@@ -212,5 +221,7 @@ fn read_hosted_job(reader: &mut Reader<'_>) -> Result<HostedJob, CborError> {
             time_limit_seconds: reader.optional_uint()?,
             leader_pid: reader.uint()?,
         })
-    })
+    })?;
+    job.resources.gpu_share_mib = gpu_share_mib;
+    Ok(job)
 }

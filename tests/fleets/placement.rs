@@ -58,6 +58,7 @@ fn gpu_claim(fleet: &Fleet, host: usize) -> OutgoingClaim {
         turn_unix_seconds: 0,
         followers: 0,
         intent: ClaimIntent::default(),
+        gpu_share_mib: 0,
     };
     OutgoingClaim {
         host: fleet.id(0),

@@ -36,7 +36,12 @@ fn add_gpus(facts: &mut HostFacts) {
     };
     let list = vec![idle.clone().into_unusable(GpuUnusableReason::Failed), busy, idle.clone(), idle];
     Gpus { trouble: None, list }.add_to_facts(facts);
-    let job = GpuReservation { gpus: 0b100, user: Some("bob".to_owned()), since: Timestamp::from_micros(0) };
+    let job = GpuReservation {
+        gpus: 0b100,
+        user: Some("bob".to_owned()),
+        since: Timestamp::from_micros(0),
+        share_left_mib: None,
+    };
     GpuPublisher::default().add_reservations_to_facts(Timestamp::from_micros(124_000_000), facts, &[job], 3);
     QueueState { waiting: 3, ..Default::default() }.add_to_facts(facts);
     HealthCheckResult::new(HealthCheckLevel::Warning, "gpu", "GPU 0: failed").add_to_facts(facts);

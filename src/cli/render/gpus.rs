@@ -48,6 +48,8 @@ pub struct GpuRow {
     pub state: GpuState,
     /// Whether it is idle, but kept for a waiting job. Its state is then `Reserved`.
     pub set_aside: bool,
+    /// If it is shared, the largest further share that it would take. Its state is then `Reserved`.
+    pub share_left_bytes: Option<u64>,
     /// How long it has been in that state.
     pub state_seconds: Option<u64>,
     /// Its users, if the host shares names.
@@ -55,7 +57,10 @@ pub struct GpuRow {
     /// The number of requests queued at the host.
     pub host_waiting: Option<u32>,
     /// An explanation of the state.
-    pub note: Option<&'static str>,
+    pub note: Option<String>,
+    /// The same without what a shared GPU has left, which changes too often for the label of a metric.
+    #[serde(skip)]
+    pub lasting_note: Option<&'static str>,
 }
 
 /// The rows of `host`. Empty if it has no GPUs or is down.
@@ -105,10 +110,12 @@ impl GpuRow {
             temperature_celsius: gpu.temperature_celsius,
             state,
             set_aside: gpu.set_aside && state == GpuState::Reserved,
+            share_left_bytes: gpu.share_left_bytes,
             state_seconds: state_seconds.map(|seconds| seconds + host.age_hundredths / 100),
             user_names: gpu.user_names,
             host_waiting: Gpus::queued_request_count(host),
-            note,
+            note: note.map(str::to_owned).or(gpu.share_left_bytes.map(describe_shared_gpu)),
+            lasting_note: note,
         }
     }
 
@@ -135,8 +142,16 @@ impl GpuRow {
             text_or_dash(self.state_seconds.map(units::format_duration)),
             self.user_names.join(","),
             self.host_waiting.filter(|count| *count > 0).map(|count| count.to_string()).unwrap_or_default(),
-            self.note.unwrap_or_default().to_owned(),
+            self.note.clone().unwrap_or_default(),
         ]
+    }
+}
+
+/// The size is rounded down, and written as `--gpu` takes it.
+fn describe_shared_gpu(left_bytes: u64) -> String {
+    match left_bytes >> 30 {
+        0 => "shared, no room".to_owned(),
+        gib => format!("shared, {gib}G left"),
     }
 }
 

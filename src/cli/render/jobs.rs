@@ -165,7 +165,7 @@ impl JobRow<'_> {
             return Some(note.to_owned());
         }
 
-        let Resources { gpus, cpus, memory_mib } = self.summary.resources;
+        let Resources { gpus, cpus, memory_mib, .. } = self.summary.resources;
         // A figure that covers the request explains nothing: hosts also count memory that they have just promised.
         let available_memory = self.available_memory_mib.and_then(|mib| units::format_mib_below(mib, memory_mib));
         Some(match (self.summary.reason?, available_memory) {
@@ -242,7 +242,7 @@ pub(super) fn format_duration(seconds: u32) -> String {
 }
 
 /// `2 GPUs, 8 CPUs, 16.0 GiB`, or `-` for nothing.
-pub(crate) fn format_resources(Resources { gpus, cpus, memory_mib }: Resources) -> String {
+pub(crate) fn format_resources(Resources { gpus, cpus, memory_mib, .. }: Resources) -> String {
     let count =
         |count: u16, noun: &str| (count > 0).then(|| format!("{count} {noun}{}", if count == 1 { "" } else { "s" }));
     let parts =
@@ -356,7 +356,7 @@ pub fn totals_by_user<'a>(rows: &[JobRow<'a>]) -> Vec<UserTotals<'a>> {
     let mut totals_per_user: BTreeMap<Option<&str>, UserTotals<'a>> = BTreeMap::new();
     for job in rows.iter().map(|row| row.summary) {
         let user = job.user.as_deref();
-        let Resources { gpus, cpus, memory_mib } = job.resources;
+        let Resources { gpus, cpus, memory_mib, .. } = job.resources;
         let totals = totals_per_user.entry(user).or_insert_with(|| UserTotals { user, ..UserTotals::default() });
         let hosts = u64::from(job.host_count.max(1));
         if job.state == JobState::Running {

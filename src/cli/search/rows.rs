@@ -66,7 +66,7 @@ impl<'a> RowWords<'a> {
         let mut row = Self::of_name_and_labels(host);
         row.users = gpu.user_names.iter().map(|name| name.to_lowercase()).collect();
         row.add_text(&gpu.model);
-        row.add_note(gpu.note.unwrap_or_default());
+        row.add_note(gpu.note.as_deref().unwrap_or_default());
 
         row.add_health(host, table);
         row.states.push(gpu.state_label());

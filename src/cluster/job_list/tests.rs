@@ -13,7 +13,7 @@ const LATENCY: Duration = Duration::from_millis(1);
 /// What a host accepts from a member.
 const MEMBER_RATE: Rate = Rate { burst: 512, refill_interval: Duration::from_micros(3_906) };
 
-const ONE_GPU: Resources = Resources { gpus: 1, cpus: 0, memory_mib: 0 };
+const ONE_GPU: Resources = Resources { gpus: 1, cpus: 0, memory_mib: 0, gpu_share_mib: 0 };
 
 fn viewer(name: &str, scope: JobScope) -> Viewer {
     Viewer { name: Some(name.to_owned()), scope }

@@ -27,6 +27,7 @@ use crate::cluster::auth::SessionKeys;
 use crate::cluster::gossip::{Event, Identity, Node, NodeInput, NodeOutput, Settings};
 use crate::cluster::session::{DecryptedDatagram, EncryptedDatagrams, Keyring, RejectReason, Session};
 use crate::facts::{self, Consumers, GpuPublisher, GpuReservation, Gpus, HostFacts, QueueState};
+use crate::model::gpu_share::ShareableGpu;
 use crate::model::{
     BackfillMessage, Body, ClaimAnswer, Destination, Family, HostView, Label, Member, Message, NetworkList, NodeId,
     Timestamp,
@@ -323,13 +324,8 @@ impl Membership {
         self.queue_state().add_to_facts(&mut facts);
 
         let ledger = &self.reservations.ledger;
-        let gpu_reservations = ledger.reservations().map(|(gpus, since, user)| GpuReservation {
-            gpus,
-            since,
-            user: user.map(str::to_owned),
-        });
         let gpu_reservations: Vec<GpuReservation> =
-            gpu_reservations.chain(self.other_network_reservations.iter().cloned()).collect();
+            ledger.reservations().chain(self.other_network_reservations.iter().cloned()).collect();
         self.gpus.add_reservations_to_facts(now, &mut facts, &gpu_reservations, ledger.waiting_count());
 
         // Compare with the published values, not the last sample, so that gradual changes are noticed.
@@ -376,8 +372,9 @@ impl Membership {
     }
 
     /// Records a sample from the GPU sensor. Unlike [`Membership::publish_metrics`], it must not be given a cached one.
-    pub fn handle_gpu_sample(&mut self, now: Timestamp, sample: &HostFacts) {
+    pub fn handle_gpu_sample(&mut self, now: Timestamp, sample: &HostFacts, shareable_gpus: Vec<ShareableGpu>) {
         self.update_reservations(now, |endpoint| {
+            endpoint.ledger.set_shareable_gpus(shareable_gpus);
             endpoint.ledger.record_gpu_sample(now, (Gpus::all_gpu_mask(sample), Gpus::free_gpu_mask(sample)))
         });
     }

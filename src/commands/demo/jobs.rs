@@ -164,7 +164,12 @@ impl DemoJob {
             // Adjust the id so that its remainder selects the job's user in `USERS`.
             id: JobId::from_random(random_id - random_id % user_count + self.user_index),
             label: self.label.clone(),
-            resources: Resources { gpus: gpus.len() as u8, cpus: self.cpus, memory_mib: self.memory_gib << 10 },
+            resources: Resources {
+                gpus: gpus.len() as u8,
+                cpus: self.cpus,
+                memory_mib: self.memory_gib << 10,
+                gpu_share_mib: 0,
+            },
             min_free_memory_mib: 0,
             hosts: self.gpus_by_host.iter().filter(|(host, _)| *host < host_count).count() as u16,
             time_limit_seconds: self.time_limit_seconds,

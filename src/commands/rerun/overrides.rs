@@ -78,7 +78,7 @@ fn has_default_log(record: &JobRecord) -> bool {
 
 /// The options of a job of an earlier release, which recorded neither the GPU model nor filters.
 fn infer_options(record: &JobRecord) -> Vec<String> {
-    let Resources { gpus, cpus, memory_mib } = record.resources;
+    let Resources { gpus, cpus, memory_mib, .. } = record.resources;
     let options = [
         (!record.name.is_empty()).then(|| format!("--name={}", record.name)),
         (record.host_count > 1).then(|| format!("--num={}", record.host_count)),

@@ -217,6 +217,7 @@ fn build_request(args: &JobArgs, launch_mode: JobLaunchMode, query: &HostQuery) 
         gpus: args.choose.gpu.as_ref().map_or(0, |request| u8::try_from(request.count).unwrap_or(u8::MAX)),
         cpus: args.cpus.unwrap_or(0),
         memory_mib: args.memory.unwrap_or(0),
+        gpu_share_mib: 0,
     };
     let hosts = match launch_mode {
         JobLaunchMode::Ranks(count) => u16::try_from(count).unwrap_or(u16::MAX),

@@ -24,6 +24,7 @@ use crate::daemon::EXIT_ON_STDIN_EOF_VAR;
 use crate::facts::{DriverFault, GpuState, Gpus, HostFacts};
 use crate::model::Timestamp;
 use crate::model::gpu_id::GpuId;
+use crate::model::gpu_share::ShareableGpu;
 use crate::os::{clock, threads};
 use crate::sensors::LocalMachine;
 use crate::sensors::gpu::{self, FreeGpuThresholds, GpuReader, KnownCards};
@@ -203,7 +204,7 @@ impl GpuReaderSupervisor<'_> {
                     is_request_forwarded = true;
                 }
                 Some(SupervisorEvent::Reading(gpus)) => {
-                    let had_processes = self.last_gpus.list.iter().any(|gpu| !gpu.compute_pids.is_empty());
+                    let had_processes = self.last_gpus.list.iter().any(|gpu| !gpu.compute_processes.is_empty());
                     self.last_gpus = self.known_gpus.fill_in_missing_cards(self.machine, gpus);
                     self.report_gpus(&self.last_gpus);
 
@@ -273,6 +274,7 @@ impl GpuReaderSupervisor<'_> {
         let mut facts = HostFacts::default();
         gpus.add_to_facts(&mut facts);
         GpuId::add_to_sensor_facts(&gpu::gpu_ids(self.machine, &gpus.list), &mut facts.report_facts);
+        ShareableGpu::add_to_sensor_facts(&gpu::shareable_gpus(gpus), &mut facts.report_facts);
         self.reporter.send_facts(&facts);
     }
 }

@@ -26,7 +26,7 @@ use crate::daemon::waker::WakingSender;
 use crate::facts::{self, FactSource, permitted_fact_kind};
 use crate::history::History;
 use crate::model::gpu_id::GpuId;
-use crate::model::reservation::{GpuProcess, QueueRequest, SubscriptionTopic};
+use crate::model::reservation::{GPU_PROCESS_SIZE_LIFETIME, GpuProcess, QueueRequest, SubscriptionTopic};
 use crate::model::{
     Checkup, ConnectivityTest, DaemonStatus, HostName, HostView, IntervalInUse, NodeId, OptionalFacts, PeerFinding,
     PlacementCandidate, Reachability, RejectCount, Row, SeedFinding, SeedState, Timestamp,
@@ -89,6 +89,7 @@ pub(crate) struct RequestHandler {
     reservation_request_counts: BTreeMap<(UserId, bool), u32>,
     /// From the latest GPU sample.
     gpu_processes: Vec<GpuProcess>,
+    gpu_processes_received_at: Timestamp,
     gpu_ids: Vec<GpuId>,
     job_listings: JobListingTasks,
     /// `None` if history is disabled.
@@ -119,6 +120,7 @@ impl RequestHandler {
             reservation_window_start: Timestamp::default(),
             reservation_request_counts: BTreeMap::new(),
             gpu_processes: Vec::new(),
+            gpu_processes_received_at: Timestamp::default(),
             gpu_ids: Vec::new(),
             job_listings: JobListingTasks::default(),
             history,
@@ -164,8 +166,8 @@ impl RequestHandler {
             Request::Place(placements) => self.record_job_placements(now, client, &placements),
             Request::PlaceOnBest(candidates) => self.place_on_best_host(now, client, &candidates),
             Request::SubmitFacts(facts) => self.handle_submitted_facts(client.user, facts),
-            Request::SubmitGpuProcesses(processes) => self.handle_submitted_gpu_processes(client.user, processes),
-            Request::GpuProcesses => Reply::GpuProcesses(self.list_gpu_processes(client.user)),
+            Request::SubmitGpuProcesses(processes) => self.handle_submitted_gpu_processes(now, client.user, processes),
+            Request::GpuProcesses => Reply::GpuProcesses(self.list_gpu_processes(now, client.user)),
             Request::GpuIds => Reply::GpuIds(self.gpu_ids.clone()),
             Request::MachineIdentity => match machine_identity() {
                 Ok(identity) => Reply::MachineIdentity(identity.to_vec()),
@@ -410,7 +412,7 @@ impl RequestHandler {
 
     /// The processes on the GPUs, with the uid of other users' processes withheld. The drivers show the process ids to
     /// every local user, but `/proc` may hide their owners. An unidentified user gets an empty list.
-    fn list_gpu_processes(&self, user: UserId) -> Vec<GpuProcess> {
+    fn list_gpu_processes(&self, now: Timestamp, user: UserId) -> Vec<GpuProcess> {
         if user == UserId::UNKNOWN {
             return Vec::new();
         }
@@ -418,14 +420,18 @@ impl RequestHandler {
         for process in processes.iter_mut().filter(|process| UserId(process.uid) != user) {
             process.uid = UserId::UNKNOWN.0;
         }
+        if now.since(self.gpu_processes_received_at) > GPU_PROCESS_SIZE_LIFETIME {
+            processes.iter_mut().for_each(|process| process.memory_mib = None);
+        }
         processes
     }
 
-    fn handle_submitted_gpu_processes(&mut self, user: UserId, processes: Vec<GpuProcess>) -> Reply {
+    fn handle_submitted_gpu_processes(&mut self, now: Timestamp, user: UserId, processes: Vec<GpuProcess>) -> Reply {
         if ![self.info.daemon_user, UserId(0)].contains(&user) {
             return Reply::Refused("only this host's own sensors may submit GPU processes".to_owned());
         }
         self.gpu_processes = processes;
+        self.gpu_processes_received_at = now;
         Reply::Ack
     }
 

@@ -1,3 +1,4 @@
+use std::num::NonZeroU32;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -208,13 +209,28 @@ fn root_cannot_drain_over_tcp() {
 
 #[test]
 fn gpu_processes_hide_other_owners() {
-    let processes_of = |users: [UserId; 2]| users.map(|UserId(uid)| GpuProcess { pid: 7, uid, gpu: 1 }).to_vec();
+    let processes_of =
+        |users: [UserId; 2]| users.map(|UserId(uid)| GpuProcess { pid: 7, uid, gpu: 1, memory_mib: None }).to_vec();
     let mut handler = handler();
     ask(&mut handler, ROOT, &Request::SubmitGpuProcesses(processes_of([ADA, BOB])));
 
     let mut list_for = |user| ask(&mut handler, user, &Request::GpuProcesses);
     assert_eq!(list_for(ADA), Reply::GpuProcesses(processes_of([ADA, UserId::UNKNOWN])));
     assert_eq!(list_for(UserId::UNKNOWN), Reply::GpuProcesses(Vec::new()));
+}
+
+#[test]
+fn old_gpu_processes_have_no_sizes() {
+    let process = GpuProcess { pid: 7, uid: ADA.0, gpu: 1, memory_mib: NonZeroU32::new(9) };
+    let mut handler = handler();
+    let client = |user| ClientProcess { user, process: 1 };
+    ask_as(&mut handler, Timestamp::ZERO, client(ROOT), &Request::SubmitGpuProcesses(vec![process]));
+
+    for (seconds, memory_mib) in [(2, process.memory_mib), (3, None)] {
+        let now = Timestamp::ZERO.after(Duration::from_secs(seconds));
+        let reply = ask_as(&mut handler, now, client(ADA), &Request::GpuProcesses);
+        assert_eq!(reply, Reply::GpuProcesses(vec![GpuProcess { memory_mib, ..process }]));
+    }
 }
 
 #[test]

@@ -212,6 +212,7 @@ fn capacity(host: &HostView) -> Resources {
         gpus: Gpus::from_host(host).map_or(0, |gpus| u8::try_from(gpus.list.len()).unwrap_or(u8::MAX)),
         cpus: host.cores.map_or(0, |cores| u16::try_from(cores).unwrap_or(u16::MAX)),
         memory_mib: host.memory_total_mib.unwrap_or(0),
+        gpu_share_mib: 0,
     }
 }
 

@@ -70,7 +70,7 @@ impl View {
 pub(crate) enum Row {
     Group { title: String, hosts: Vec<usize> },
     Host(usize),
-    Gpu { host: usize, text: String, gpu: GpuRow },
+    Gpu { host: usize, text: String, gpu: Box<GpuRow> },
 }
 
 /// Identifies a row while the rows move. It holds a name, because the id of a down host changes when the daemon restarts.
@@ -440,7 +440,7 @@ impl Listing {
                     View::Hosts => self.rows.push(Row::Host(host)),
                     View::Gpus => {
                         let rows = gpu_rows(&host).into_iter().zip(lines.by_ref());
-                        self.rows.extend(rows.map(|(gpu, text)| Row::Gpu { host, text, gpu }));
+                        self.rows.extend(rows.map(|(gpu, text)| Row::Gpu { host, text, gpu: Box::new(gpu) }));
                     }
                 }
             }

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::gpu_share::ShareableGpu;
+
 const GIB: u64 = 1 << 30;
 
 /// One GPU or MIG instance. Its serialised form is an element of the `gpu_list` field.
@@ -43,6 +45,9 @@ pub struct Gpu {
     pub unified_memory: bool,
     /// Whether a job has reserved it.
     pub reserved: bool,
+    /// If it is shared, the largest further share that it would take. A shared GPU is also `reserved`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub share_left_bytes: Option<u64>,
     /// Whether it is idle, but kept for a waiting job.
     pub set_aside: bool,
     /// The core temperature.
@@ -61,12 +66,27 @@ pub struct Gpu {
     /// The users who have reserved it or run compute processes on it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub user_names: Vec<String>,
-    /// The ids of its compute processes. Only the sensor knows them.
+    /// Its compute processes. Only the sensor knows them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub compute_pids: Vec<u32>,
+    pub compute_processes: Vec<ComputeProcess>,
+    /// The memory that a desktop holds. Only the sensor knows it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory_desktop_bytes: Option<u64>,
+    /// Whether its compute mode allows only one process. Only the sensor knows it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub exclusive: bool,
     /// How long it had been in its state when the report was made.
     #[serde(skip)]
     pub state_seconds: Option<u64>,
+}
+
+/// A process that computes on a GPU, as the driver lists it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ComputeProcess {
+    /// Its id outside all containers.
+    pub pid: u32,
+    /// The memory that it holds on the GPU.
+    pub memory_bytes: Option<u64>,
 }
 
 impl Gpu {
@@ -98,6 +118,26 @@ impl Gpu {
     pub fn memory_used_bytes(&self) -> Option<u64> {
         let allocated_bytes = self.memory_total_bytes?.saturating_sub(self.memory_free_bytes?);
         Some(allocated_bytes.saturating_sub(self.memory_driver_bytes.unwrap_or(0)))
+    }
+
+    /// Describes a GPU of a sensor reading for the ledger, unless it can only be granted whole. `slot` is its position
+    /// in that reading.
+    #[must_use]
+    pub fn to_shareable(&self, slot: usize) -> Option<ShareableGpu> {
+        if self.mig || self.exclusive || self.unified_memory || self.unusable.is_some() {
+            return None;
+        }
+
+        let taken_bytes = self.memory_driver_bytes.unwrap_or(0) + self.memory_desktop_bytes.unwrap_or(0);
+        let offered_bytes = self.memory_total_bytes?.checked_sub(taken_bytes)?;
+        let free_bytes = if self.asleep { offered_bytes } else { self.memory_free_bytes? };
+        let to_mib = |bytes: u64| u32::try_from(bytes >> 20).ok();
+        Some(ShareableGpu {
+            gpu: 1 << slot,
+            nominal_mib: to_mib(self.nominal_memory_bytes()?)?,
+            offered_mib: to_mib(offered_bytes)?,
+            free_mib: to_mib(free_bytes)?,
+        })
     }
 
     /// The memory size that the card is sold with, which drivers understate.

@@ -16,6 +16,7 @@ mod layout;
 mod models;
 mod publisher;
 mod request;
+mod shares;
 mod usage;
 
 use serde::{Deserialize, Serialize};
@@ -27,7 +28,7 @@ use super::fields::{Field, HostDetailSection, Unit, Value, number};
 use super::flags::HostFlags;
 use super::scheduling::QueueState;
 use crate::model::{HostView, OptionalFacts};
-pub use device::{Gpu, GpuState, GpuUnusableReason, GpuVendor};
+pub use device::{ComputeProcess, Gpu, GpuState, GpuUnusableReason, GpuVendor};
 pub use publisher::{GpuPublisher, GpuReservation};
 pub use request::{GpuRequest, GpuRequestError, gpu_inventory};
 
@@ -92,6 +93,16 @@ pub(super) const STATUS_FACT: Fact = Fact::optional(
     // The queue length can wait for the next regular report.
     |published, current| {
         !details::decode_gpu_statuses(&published.report_facts).eq(details::decode_gpu_statuses(&current.report_facts))
+    },
+);
+
+pub(super) const SHARES_FACT: Fact = Fact::optional(
+    shares::FACT_NUMBER,
+    FactKind::Report,
+    &[],
+    |bytes| bytes.len() <= 2 * GPUS_MAX && bytes.len().is_multiple_of(2),
+    |published, current| {
+        published.report_facts.get(shares::FACT_NUMBER) != current.report_facts.get(shares::FACT_NUMBER)
     },
 );
 
@@ -227,6 +238,7 @@ impl Gpus {
             usage.read_into_gpu(gpu);
         }
         details::decode_details_into_gpus(report, &mut list);
+        shares::decode_into_gpus(report, &mut list);
         Some(Self { trouble: usage.fault, list })
     }
 

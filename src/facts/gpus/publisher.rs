@@ -3,7 +3,7 @@
 //!
 //! A GPU is *set aside* if it is idle but kept for a waiting job. Its *slot* is its position in the host's list.
 
-use super::{GpuState, Gpus, details, usage};
+use super::{GpuState, Gpus, details, shares, usage};
 use crate::facts::HostFacts;
 use crate::facts::activity::ACTIVITY_FACT;
 use crate::model::Timestamp;
@@ -16,7 +16,7 @@ const REPORT_BODY_BYTES_MAX: usize = REPORT_LEN_MAX - 32;
 const FACT_HEADER_BYTES: usize = 4;
 
 /// GPUs that one job has reserved.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GpuReservation {
     /// One bit per slot.
     pub gpus: u32,
@@ -24,6 +24,8 @@ pub struct GpuReservation {
     pub user: Option<String>,
     /// When the reservation began.
     pub since: Timestamp,
+    /// If it is a share, the largest further share that fits on its GPU.
+    pub share_left_mib: Option<u32>,
 }
 
 /// Tracks when each slot entered its current state, which includes whether it is set aside.
@@ -37,7 +39,8 @@ impl GpuPublisher {
     /// requests.
     ///
     /// Call this after all other facts are set. An oversized report would not be sent at all, so durations,
-    /// temperatures and statuses are dropped, in that order, until it fits. User names get the room that is left.
+    /// temperatures, shares and statuses are dropped, in that order, until it fits. User names get the room that is
+    /// left.
     pub fn add_reservations_to_facts(
         &mut self,
         now: Timestamp,
@@ -52,10 +55,15 @@ impl GpuPublisher {
         }
 
         for (gpu, (state, since)) in gpus.iter_mut().zip(&mut self.slot_states_with_start_times) {
-            let reservation = reservations.iter().find(|reservation| reservation.gpus & (1 << gpu.slot) != 0);
+            let gpu_mask = 1 << gpu.slot;
+            let on_gpu = || reservations.iter().filter(|reservation| reservation.gpus & gpu_mask != 0);
+            let reservation = on_gpu().min_by_key(|reservation| reservation.since);
             gpu.reserved = reservation.is_some();
             gpu.set_aside &= !gpu.reserved;
-            gpu.user_names.extend(reservation.and_then(|reservation| reservation.user.clone()));
+            gpu.user_names.extend(on_gpu().filter_map(|reservation| reservation.user.clone()));
+            let share_left_mib = reservation.and_then(|reservation| reservation.share_left_mib);
+            gpu.share_left_bytes = share_left_mib.map(|mib| u64::from(mib) << 20);
+
             if *state != (gpu.state(), gpu.set_aside) {
                 *state = (gpu.state(), gpu.set_aside);
                 *since = now;
@@ -68,6 +76,7 @@ impl GpuPublisher {
         let report = &mut facts.report_facts;
         usage::mark_reserved(&gpus, report);
         details::write_gpu_statuses(&gpus, queue_len, report);
+        shares::write(&gpus, report);
         details::write_state_durations(
             self.slot_states_with_start_times.iter().map(|(_, since)| now.since(*since).as_secs()),
             report,
@@ -78,9 +87,12 @@ impl GpuPublisher {
         // and `encode_report` drops it if it does not fit.
         let activity = report.get(ACTIVITY_FACT.number).map(<[u8]>::to_vec);
         report.remove(ACTIVITY_FACT.number);
-        for optional in
-            [details::STATE_DURATIONS_FACT_NUMBER, details::TEMPERATURES_FACT_NUMBER, details::STATUS_FACT_NUMBER]
-        {
+        for optional in [
+            details::STATE_DURATIONS_FACT_NUMBER,
+            details::TEMPERATURES_FACT_NUMBER,
+            shares::FACT_NUMBER,
+            details::STATUS_FACT_NUMBER,
+        ] {
             if facts.encode_report().0.len() > REPORT_BODY_BYTES_MAX {
                 facts.report_facts.remove(optional);
             }

@@ -12,7 +12,7 @@ use crate::config::Environment;
 use crate::config::seeds::HostAddress;
 use crate::jobs::ticket::ReservationTicket;
 use crate::model::job::HostedJob;
-use crate::model::reservation::{HoldReservationAnswer, HoldReservationRequest};
+use crate::model::reservation::{HoldReservationAnswer, HoldReservationRequest, JobLimits};
 use crate::os::net::shared_socket;
 
 /// Where the daemon was found.
@@ -25,13 +25,13 @@ pub(super) enum DaemonAddress {
 /// A daemon's reply to a hold request.
 pub(super) struct HoldReply {
     pub answer: HoldReservationAnswer,
-    max_job_time_seconds: Option<u32>,
+    pub limits: JobLimits,
 }
 
 impl HoldReply {
     /// Applies the host's `max_job_time` to the job. Returns the message for its user, if that changes its limit.
     pub fn apply_max_job_time(&self, ticket: &mut ReservationTicket) -> Option<String> {
-        let seconds = self.max_job_time_seconds?;
+        let seconds = self.limits.max_job_time_seconds?;
         if !ticket.reduce_time_limit(seconds) {
             return None;
         }
@@ -59,7 +59,7 @@ impl DaemonAddress {
 
     /// Asks the daemon to hold the job's reservation.
     pub fn hold(&self, request: HoldReservationRequest, job: HostedJob) -> Result<HoldReply, ClientError> {
-        let (answer, max_job_time_seconds) = self.connect()?.hold_job(request, job)?;
-        Ok(HoldReply { answer, max_job_time_seconds })
+        let (answer, limits) = self.connect()?.hold_job(request, job)?;
+        Ok(HoldReply { answer, limits })
     }
 }

@@ -20,7 +20,7 @@ pub(crate) fn sample_record(id: &str) -> JobRecord {
         name: "bert".to_owned(),
         origin: "login1".to_owned(),
         submitted_at: 1_800_000_000,
-        resources: Resources { gpus: 1, cpus: 4, memory_mib: 8192 },
+        resources: Resources { gpus: 1, cpus: 4, memory_mib: 8192, gpu_share_mib: 0 },
         host_count: 1,
         time_limit_seconds: Some(28_800),
         command: vec!["python".to_owned(), "train.py".to_owned()],

@@ -77,6 +77,15 @@ impl Writer {
         self.write_header(Header::Array(Some(len)));
     }
 
+    /// Writes an array of the `count` items that `write` adds, followed by `number` unless that is zero.
+    pub fn array_with_added_number(&mut self, count: usize, number: u32, write: impl FnOnce(&mut Self)) {
+        self.array_header(count + usize::from(number != 0));
+        write(self);
+        if number != 0 {
+            self.uint(number);
+        }
+    }
+
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.write_header(Header::Bytes(Some(bytes.len())));
         self.append_raw_bytes(bytes);
@@ -191,6 +200,36 @@ impl<'a> Reader<'a> {
         let value = read(self)?;
         (0..extra_count).try_for_each(|_| self.skip_item())?;
         Ok(value)
+    }
+
+    /// Like [`Self::read_extensible_array_elements`], but also returns `N` numbers that follow the known elements.
+    /// Those that an older version omits are zero.
+    pub fn read_elements_and_added_numbers<T, const N: usize>(
+        &mut self,
+        count: usize,
+        known_count: usize,
+        read: impl FnOnce(&mut Self) -> Result<T, CborError>,
+    ) -> Result<(T, [u32; N]), CborError> {
+        let added_count = count.saturating_sub(known_count).min(N);
+        self.read_extensible_array_elements(count, known_count + added_count, |reader| {
+            let value = read(reader)?;
+            let mut numbers = [0; N];
+            for number in &mut numbers[..added_count] {
+                *number = reader.uint()?;
+            }
+            Ok((value, numbers))
+        })
+    }
+
+    /// Reads an array that [`Writer::array_with_added_number`] has written, by any version.
+    pub fn read_array_with_added_number<T>(
+        &mut self,
+        known_count: usize,
+        read: impl FnOnce(&mut Self) -> Result<T, CborError>,
+    ) -> Result<(T, u32), CborError> {
+        let count = self.array_header()?;
+        let (value, [number]) = self.read_elements_and_added_numbers(count, known_count, read)?;
+        Ok((value, number))
     }
 
     /// Reads a value through serde, in any encoding.

@@ -267,6 +267,7 @@ pub(super) mod tests {
             turn_unix_seconds: 0,
             followers: 0,
             intent: ClaimIntent::default(),
+            gpu_share_mib: 0,
         }
     }
 

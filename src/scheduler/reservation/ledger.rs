@@ -9,6 +9,7 @@
 
 mod claims;
 mod credit;
+mod gpu_shares;
 mod grant;
 mod holds;
 mod measurements;
@@ -27,16 +28,17 @@ use std::time::Duration;
 use credit::GpuTimeCredits;
 use grant::Grant;
 pub use grant::ReservationOwner;
-pub use measurements::HostSample;
 use measurements::Measurements;
+pub use measurements::{HostSample, OtherNetworkLocks};
 use plan::{Plan, Pool};
 use queue::Queue;
 use request::Demand;
 use set_aside::{SetAsideRequest, SetAsideTimeLimiter};
-use usage::UsageAccounts;
+use usage::{Holdings, UsageAccounts};
 pub use views::{GrantedGpuMasks, RunningJob};
 
 use crate::model::Timestamp;
+use crate::model::gpu_share::ShareableGpu;
 use crate::model::reservation::RequestId;
 
 /// Lifetime of a grant whose claim announced no holder.
@@ -128,6 +130,11 @@ impl ReservationLedger {
         self.shares_user_names = shares_user_names;
     }
 
+    /// Records the GPUs that can be divided into shares. They are a part of the sample that is recorded next.
+    pub fn set_shareable_gpus(&mut self, gpus: Vec<ShareableGpu>) {
+        self.measured.shareable_gpus = gpus;
+    }
+
     /// Records a sample: the GPUs that exist and those that are idle, with one bit per GPU.
     pub fn record_gpu_sample(&mut self, now: Timestamp, (installed_gpu_mask, idle_gpu_mask): (u32, u32)) {
         self.advance(now);
@@ -163,6 +170,13 @@ impl ReservationLedger {
         }
 
         self.grants.retain(|grant| grant.holder.is_some() || grant.gpu_mask() & gpu_mask == 0);
+        self.replan(now);
+    }
+
+    /// Records what else the locks of those networks show.
+    pub fn set_other_network_locks(&mut self, now: Timestamp, locks: OtherNetworkLocks) {
+        self.advance(now);
+        self.measured.other_network_locks = locks;
         self.replan(now);
     }
 
@@ -237,11 +251,17 @@ impl ReservationLedger {
 
     /// Updates the users' shares and the set-aside limiter from the current grants, and then makes a new plan.
     fn replan(&mut self, now: Timestamp) {
-        let grants = self.grants.iter().filter(|grant| !grant.is_empty());
-        let holdings = grants.flat_map(|grant| grant.charged_users().map(|user| (user, grant.holdings())));
-        self.usage.set_holdings(holdings, |held| self.measured.dominant_share(held));
+        self.update_usage();
         self.set_aside_limiter.record_free_gpus(self.free_pool(self.measured.idle_gpu_mask).devices);
         self.plan = self.make_plan(now, self.measured.idle_gpu_mask);
+    }
+
+    fn update_usage(&mut self) {
+        let holdings: Vec<Holdings> =
+            self.grants.iter().map(|grant| grant.holdings(self.charged_gpus(grant))).collect();
+        let grants = self.grants.iter().zip(holdings).filter(|(grant, _)| !grant.is_empty());
+        let holdings_by_user = grants.flat_map(|(grant, held)| grant.charged_users().map(move |user| (user, held)));
+        self.usage.set_holdings(holdings_by_user, |held| self.measured.dominant_share(held));
     }
 
     /// Whether the holders have had time to return after a restart, and the samples that `demand` needs are there.

@@ -229,6 +229,7 @@ impl LocalQueue {
             turn_unix_seconds: first_active_time.unwrap_or(time.unix_micros / MICROS_PER_SECOND),
             followers: queued.map_or(0, |(_, entry)| entry.followers),
             intent,
+            gpu_share_mib: job.resources.gpu_share_mib,
         };
 
         if details.states_date() {

@@ -105,7 +105,7 @@ fn read_gpu_usage(
     let has_display =
         directory_entries(card).any(|connector| read_text(&connector.join("enabled")).as_deref() == Some("enabled"));
     let activity = GpuActivity {
-        compute_pids: node.and_then(|node| node.process_ids(machine)),
+        compute_processes: node.and_then(|node| node.processes(machine)),
         graphics: if has_display { GraphicsUsage::Desktop } else { GraphicsUsage::Unreported },
         used_bytes: read_memory_bytes("used"),
         is_exclusive: false,
@@ -121,7 +121,7 @@ fn read_gpu_usage(
     });
 
     let mut gpu = thresholds.set_gpu_users_and_availability(machine, gpu, &activity);
-    if activity.compute_pids.is_none()
+    if activity.compute_processes.is_none()
         && gpu.utilization_percent.is_some_and(|percent| percent >= BUSY_UTILIZATION_PERCENT)
     {
         gpu.free = Some(false);

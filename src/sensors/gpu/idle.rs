@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
-use crate::facts::Gpu;
+use crate::facts::{ComputeProcess, Gpu};
 use crate::os::process::processes::user_name;
 use crate::sensors::machine::LocalMachine;
 
@@ -42,8 +42,8 @@ impl Default for FreeGpuThresholds {
 /// What a driver reports about the use of one GPU.
 #[derive(Clone, Debug, Default)]
 pub(super) struct GpuActivity {
-    /// The ids of its compute processes, without those of a desktop.
-    pub compute_pids: Option<Vec<u32>>,
+    /// Its compute processes, without those of a desktop.
+    pub compute_processes: Option<Vec<ComputeProcess>>,
     pub graphics: GraphicsUsage,
     /// Allocated memory, without what the driver keeps for itself.
     pub used_bytes: Option<u64>,
@@ -65,6 +65,17 @@ pub(super) enum GraphicsUsage {
     Unreported,
 }
 
+impl GraphicsUsage {
+    /// The memory that counts as a desktop's on a GPU of `total_bytes`, if there may be one.
+    fn desktop_bytes(self, total_bytes: u64) -> Option<u64> {
+        match self {
+            Self::Absent | Self::Unreported => None,
+            Self::KnownBytes(bytes) => Some(bytes.min(DESKTOP_VRAM_BYTES_MAX).min(total_bytes / 2)),
+            Self::Desktop => Some(ASSUMED_DESKTOP_VRAM_BYTES.min(total_bytes / 4)),
+        }
+    }
+}
+
 impl FreeGpuThresholds {
     /// Completes `gpu` with its users and whether it is free.
     pub(super) fn set_gpu_users_and_availability(
@@ -73,24 +84,29 @@ impl FreeGpuThresholds {
         mut gpu: Gpu,
         activity: &GpuActivity,
     ) -> Gpu {
-        if let Some(pids) = &activity.compute_pids {
-            let owner = |pid: &u32| fs::metadata(machine.proc.join(pid.to_string())).ok().map(|process| process.uid());
-            let owners: BTreeSet<u32> = pids.iter().filter_map(owner).collect();
+        if let Some(processes) = &activity.compute_processes {
+            let owner = |process: &ComputeProcess| fs::metadata(machine.proc.join(process.pid.to_string())).ok();
+            let owners: BTreeSet<u32> = processes.iter().filter_map(owner).map(|directory| directory.uid()).collect();
             // In a container the driver lists the host's process ids, whose owners cannot be looked up.
-            gpu.users = (pids.is_empty() || !owners.is_empty()).then(|| u8::try_from(owners.len()).unwrap_or(u8::MAX));
+            let are_owners_known = processes.is_empty() || !owners.is_empty();
+            gpu.users = are_owners_known.then(|| u8::try_from(owners.len()).unwrap_or(u8::MAX));
             gpu.user_names = owners.into_iter().map(user_name).collect();
-            gpu.compute_pids.clone_from(pids);
-            gpu.closed = activity.is_exclusive && !pids.is_empty();
+            gpu.compute_processes.clone_from(processes);
+            gpu.closed = activity.is_exclusive && !processes.is_empty();
         }
+
+        gpu.exclusive = activity.is_exclusive;
+        gpu.memory_desktop_bytes = gpu.memory_total_bytes.and_then(|total| activity.graphics.desktop_bytes(total));
         gpu.free = self.is_free(&gpu, activity);
         gpu
     }
 
     fn is_free(self, gpu: &Gpu, activity: &GpuActivity) -> Option<bool> {
-        let has_compute_jobs = activity.compute_pids.as_ref().map(|pids| pids.len() > self.processes as usize);
+        let has_compute_jobs =
+            activity.compute_processes.as_ref().map(|processes| processes.len() > self.processes as usize);
         // Utilisation caused by a tolerated compute process does not count.
         let is_rendering = activity.graphics != GraphicsUsage::Absent
-            && activity.compute_pids.as_ref().is_none_or(Vec::is_empty)
+            && activity.compute_processes.as_ref().is_none_or(Vec::is_empty)
             && activity.used_bytes.is_none_or(|used| used >= RENDERING_VRAM_BYTES_MIN)
             && gpu.utilization_percent.is_some_and(|percent| percent >= RENDERING_UTILIZATION_MIN);
         if gpu.closed || is_rendering || has_compute_jobs == Some(true) {
@@ -102,11 +118,7 @@ impl FreeGpuThresholds {
         }
 
         let (total, used) = gpu.memory_total_bytes.zip(activity.used_bytes)?;
-        let desktop_bytes = match activity.graphics {
-            GraphicsUsage::Absent | GraphicsUsage::Unreported => 0,
-            GraphicsUsage::KnownBytes(bytes) => bytes.min(DESKTOP_VRAM_BYTES_MAX).min(total / 2),
-            GraphicsUsage::Desktop => ASSUMED_DESKTOP_VRAM_BYTES.min(total / 4),
-        };
-        Some(used.saturating_sub(desktop_bytes) <= total / 100 * u64::from(self.memory_percent))
+        let used_by_others = used.saturating_sub(gpu.memory_desktop_bytes.unwrap_or(0));
+        Some(used_by_others <= total / 100 * u64::from(self.memory_percent))
     }
 }

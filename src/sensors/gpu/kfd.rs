@@ -1,8 +1,9 @@
 //! KFD, the compute interface of amdgpu. It defines ROCm's device order and lists compute processes.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::{directory_entries, numbered_entries, read_number, read_value_for_key};
+use crate::facts::ComputeProcess;
 use crate::sensors::machine::LocalMachine;
 
 const KFD_DIR: &str = "class/kfd/kfd";
@@ -49,15 +50,16 @@ impl KfdTopologyNode {
     }
 
     /// The processes that have memory or a queue on this node, if the kernel lists processes.
-    pub fn process_ids(&self, machine: &LocalMachine) -> Option<Vec<u32>> {
-        let directory = machine.sys.join(KFD_DIR).join("proc");
-        let process_uses_gpu = |process: &Path| {
-            read_number(&process.join(format!("vram_{}", self.gpu_id))).is_some_and(|bytes| bytes > 0)
-                || directory_entries(&process.join("queues"))
-                    .any(|queue| read_number(&queue.join("gpuid")) == Some(self.gpu_id))
+    pub fn processes(&self, machine: &LocalMachine) -> Option<Vec<ComputeProcess>> {
+        let read_process = |(pid, path): (u32, PathBuf)| {
+            let memory_bytes = read_number(&path.join(format!("vram_{}", self.gpu_id)));
+            let uses_gpu = memory_bytes.is_some_and(|bytes| bytes > 0)
+                || directory_entries(&path.join("queues"))
+                    .any(|queue| read_number(&queue.join("gpuid")) == Some(self.gpu_id));
+            uses_gpu.then_some(ComputeProcess { pid, memory_bytes })
         };
-        let pids =
-            numbered_entries(&directory, "").into_iter().filter(|(_, path)| process_uses_gpu(path)).map(|(pid, _)| pid);
-        directory.is_dir().then(|| pids.collect())
+
+        let directory = machine.sys.join(KFD_DIR).join("proc");
+        directory.is_dir().then(|| numbered_entries(&directory, "").into_iter().filter_map(read_process).collect())
     }
 }

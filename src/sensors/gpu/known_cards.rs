@@ -71,6 +71,7 @@ fn merge_card(known: &[Gpu], current: Option<&[Gpu]>) -> GpusOnCard {
         memory_driver_bytes: gpu.memory_driver_bytes,
         mig: gpu.mig,
         mps: gpu.mps,
+        exclusive: gpu.exclusive,
         unified_memory: gpu.unified_memory,
         card_uuid: gpu.card_uuid.clone(),
         driver_index: current.and_then(|card| card[0].driver_index),

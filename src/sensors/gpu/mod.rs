@@ -18,16 +18,22 @@ mod nvml;
 mod processes;
 mod smi;
 
+use std::cmp::Reverse;
+use std::num::NonZeroU32;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use super::machine::{LocalMachine, read};
-use crate::facts::{Gpu, Gpus};
+use crate::facts::{ComputeProcess, GPUS_MAX, Gpu, Gpus};
+use crate::model::gpu_share::ShareableGpu;
 use crate::model::reservation::GpuProcess;
 pub use idle::FreeGpuThresholds;
 pub use ids::gpu_ids;
 pub use known_cards::KnownCards;
+
+/// The kernel gives this fixed name to the PID namespace that is outside all containers.
+const INITIAL_PID_NAMESPACE: &str = "pid:[4026531836]";
 
 /// Whether the machine has a GPU other than integrated graphics. Wakes no card.
 #[must_use]
@@ -84,18 +90,33 @@ impl GpuReader {
     }
 }
 
-/// The compute processes in a reading whose owners can be looked up. Each names its GPU by a mask with one bit, for the
-/// GPU's position in the list (its *slot*), so only the first 32 GPUs are covered.
+/// The compute processes in a reading whose owners can be looked up, largest first.
+///
+/// They have sizes only outside containers. Inside one, the driver lists the host's process ids, and one of those can
+/// equal the id of an unrelated process.
 #[must_use]
 pub fn compute_processes(machine: &LocalMachine, gpus: &Gpus) -> Vec<GpuProcess> {
-    let pids_with_gpu_index =
-        gpus.list.iter().zip(0..u32::BITS).flat_map(|(gpu, slot)| gpu.compute_pids.iter().map(move |pid| (*pid, slot)));
-    pids_with_gpu_index
-        .filter_map(|(pid, slot)| {
-            let uid = fs::metadata(machine.proc.join(pid.to_string())).ok()?.uid();
-            Some(GpuProcess { pid, uid, gpu: 1 << slot })
-        })
-        .collect()
+    let are_ids_reliable =
+        fs::read_link(machine.proc.join("self/ns/pid")).is_ok_and(|link| link == Path::new(INITIAL_PID_NAMESPACE));
+
+    let mut processes = Vec::new();
+    for (slot, gpu) in gpus.list.iter().enumerate().take(GPUS_MAX) {
+        for ComputeProcess { pid, memory_bytes } in gpu.compute_processes.iter().copied() {
+            let Ok(directory) = fs::metadata(machine.proc.join(pid.to_string())) else { continue };
+            let memory_bytes = memory_bytes.filter(|_| are_ids_reliable);
+            let memory_mib = memory_bytes.and_then(|bytes| NonZeroU32::new(u32::try_from(bytes >> 20).ok()?));
+            processes.push(GpuProcess { pid, uid: directory.uid(), gpu: 1 << slot, memory_mib });
+        }
+    }
+    processes.sort_by_key(|process| Reverse(process.memory_mib));
+    processes
+}
+
+/// The GPUs in a reading that can be divided into shares.
+#[must_use]
+pub fn shareable_gpus(gpus: &Gpus) -> Vec<ShareableGpu> {
+    let readable_gpus = gpus.list.iter().take(GPUS_MAX).filter(|_| gpus.trouble.is_none());
+    readable_gpus.enumerate().filter_map(|(slot, gpu)| gpu.to_shareable(slot)).collect()
 }
 
 fn drm_cards(machine: &LocalMachine) -> Vec<PathBuf> {

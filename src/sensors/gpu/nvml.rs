@@ -208,17 +208,17 @@ impl NvmlReader<'_> {
         };
 
         let mut graphics_processes = graphics_processes.unwrap_or_default();
-        let compute_job_pids = self.compute_processes(device, mig, &graphics_processes).map(|mut list| {
-            // A desktop's programs may both compute and draw, but are no jobs. `job_pids` looks for two signs of a
+        let compute_processes = self.compute_processes(device, mig, &graphics_processes).map(|mut list| {
+            // A desktop's programs may both compute and draw, but are no jobs. `jobs` looks for two signs of a
             // desktop: an active display, and processes that only draw.
             let has_display =
                 list.iter().any(|process| process.is_graphics) && device.is_display_active().unwrap_or(false);
             graphics_processes.retain(|drawing| list.iter().all(|process| process.pid != drawing.pid));
             list.append(&mut graphics_processes);
-            processes::job_pids(&list, has_display, is_exclusive, gpu.memory_total_bytes)
+            processes::jobs(&list, has_display, is_exclusive, gpu.memory_total_bytes)
         });
 
-        let activity = GpuActivity { compute_pids: compute_job_pids, graphics, used_bytes, is_exclusive };
+        let activity = GpuActivity { compute_processes, graphics, used_bytes, is_exclusive };
         let gpu = self.thresholds.set_gpu_users_and_availability(self.machine, gpu, &activity);
         Ok(if mode == ComputeMode::Prohibited { gpu.into_unusable(GpuUnusableReason::ComputeDisabled) } else { gpu })
     }

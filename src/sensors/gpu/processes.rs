@@ -2,6 +2,7 @@
 //! and an idle server of the Multi-Process Service (MPS).
 
 use super::idle::{DESKTOP_VRAM_BYTES_MAX, GraphicsUsage};
+use crate::facts::ComputeProcess;
 
 /// The start of the names of the MPS server and its control daemon. The kernel cuts command names to this length.
 pub(super) const MPS_PROCESS_NAME_PREFIX: &str = "nvidia-cuda-mps";
@@ -33,6 +34,12 @@ impl Process {
             && self.bytes.is_some_and(|bytes| bytes <= IDLE_MPS_SERVER_BYTES_MAX)
     }
 
+    /// The size of an MPS server is omitted, because that memory belongs to its clients.
+    fn to_compute_process(&self) -> ComputeProcess {
+        let memory_bytes = if self.name_starts_with(MPS_PROCESS_NAME_PREFIX) { None } else { self.bytes };
+        ComputeProcess { pid: self.pid, memory_bytes }
+    }
+
     /// Whether this may be a compositor or a browser, which both draw and compute. So does training that renders its
     /// own scenes, so Python is excluded.
     fn may_be_desktop(&self) -> bool {
@@ -54,16 +61,16 @@ pub(super) fn graphics(processes: &[Process]) -> GraphicsUsage {
     total_bytes(graphics).map_or(GraphicsUsage::Desktop, GraphicsUsage::KnownBytes)
 }
 
-/// The ids of the processes that count as jobs. `memory_bytes` is the size of the GPU.
+/// The processes that count as jobs. `memory_bytes` is the size of the GPU.
 ///
 /// Processes that may be the desktop are excluded only if the GPU has a display or a pure graphics process, and if
 /// together they hold at most 2 GiB and at most half of its memory.
-pub(super) fn job_pids(
+pub(super) fn jobs(
     processes: &[Process],
     has_display: bool,
     is_exclusive: bool,
     memory_bytes: Option<u64>,
-) -> Vec<u32> {
+) -> Vec<ComputeProcess> {
     let limit = memory_bytes.map_or(DESKTOP_VRAM_BYTES_MAX, |total| DESKTOP_VRAM_BYTES_MAX.min(total / 2));
     let has_desktop = has_display || processes.iter().any(|process| process.is_graphics && !process.is_compute);
     // In exclusive mode, even a desktop's compute context keeps every job out.
@@ -76,7 +83,7 @@ pub(super) fn job_pids(
     processes
         .iter()
         .filter(|process| process.is_compute && !is_background_process(process))
-        .map(|process| process.pid)
+        .map(Process::to_compute_process)
         .collect()
 }
 
@@ -86,6 +93,10 @@ mod tests {
 
     fn drawing_process(pid: u32, name: &str, is_compute: bool) -> Process {
         Process { pid, name: name.to_owned(), bytes: Some(100 << 20), is_compute, is_graphics: true }
+    }
+
+    fn job_pids(processes: &[Process], has_display: bool, is_exclusive: bool, memory_bytes: Option<u64>) -> Vec<u32> {
+        jobs(processes, has_display, is_exclusive, memory_bytes).iter().map(|process| process.pid).collect()
     }
 
     #[test]

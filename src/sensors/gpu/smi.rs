@@ -199,10 +199,10 @@ fn parse_row(
         _ if display == "Disabled" && !nvidia::is_wsl(machine) => GraphicsUsage::Unreported,
         _ => GraphicsUsage::Desktop,
     };
-    let compute_job_pids =
-        list.map(|list| processes::job_pids(&list, display == "Enabled", is_exclusive, gpu.memory_total_bytes));
+    let compute_processes =
+        list.map(|list| processes::jobs(&list, display == "Enabled", is_exclusive, gpu.memory_total_bytes));
 
-    let activity = GpuActivity { compute_pids: compute_job_pids, graphics, used_bytes: parse_mib(used), is_exclusive };
+    let activity = GpuActivity { compute_processes, graphics, used_bytes: parse_mib(used), is_exclusive };
     let gpu = thresholds.set_gpu_users_and_availability(machine, gpu, &activity);
     Some(if mode == "Prohibited" { gpu.into_unusable(GpuUnusableReason::ComputeDisabled) } else { gpu })
 }

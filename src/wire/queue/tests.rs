@@ -3,8 +3,8 @@ use crate::model::job::{
     JOB_LABEL_BYTES_MAX, JobId, JobRequest, Resources, USER_NAME_BYTES_MAX, WaitReason,
 };
 use crate::model::reservation::{
-    HoldReservationAnswer, HoldReservationRequest, JOBS_PER_REQUEST_MAX, ProcessToken, QueuePosition, QueueReply,
-    QueueRequest, SubscriptionTopic, WaitStatus,
+    HoldReservationAnswer, HoldReservationRequest, JOBS_PER_REQUEST_MAX, JobLimits, ProcessToken, QueuePosition,
+    QueueReply, QueueRequest, SubscriptionTopic, WaitStatus,
 };
 use crate::model::{Claim, ClaimAnswer, Message, NodeId};
 use crate::wire::client::{FrameError, Reply, Request, decode_reply, decode_request, encode_reply, encode_request};
@@ -14,10 +14,12 @@ use crate::wire::samples::decode_hex;
 
 const TOKEN: ProcessToken = ProcessToken(9);
 const ID: JobId = JobId::from_random(1);
-const RESOURCES: Resources = Resources { gpus: 2, cpus: 3, memory_mib: 4 };
+const RESOURCES: Resources = Resources { gpus: 2, cpus: 3, memory_mib: 4, gpu_share_mib: 0 };
 const CLAIM: Claim = Claim { request: 7, fitting: 3, count: 2, waits: true };
 const INTENT: ClaimIntent = ClaimIntent { set_aside: true, is_probe: false };
 const DETAILS: AnswerDetails = AnswerDetails { reason: Some(WaitReason::Cpus), shortfall: Some(5) };
+
+const LIMITS: JobLimits = JobLimits { max_job_time_seconds: Some(9), gpu_memory_mib: 10, other_users_gpus: 11 };
 
 const JOB_HEX: &str = "8a 01 6161 02 03 04 05 06 f6 08 09";
 
@@ -47,6 +49,7 @@ fn detailed_claim() -> DetailedClaim {
         turn_unix_seconds: 8,
         followers: 9,
         intent: INTENT,
+        gpu_share_mib: 0,
     };
     DetailedClaim { claim: CLAIM, details }
 }
@@ -103,8 +106,8 @@ fn queue_reply_encoding_is_stable() {
         (QueueReply::Claimed(Some(ClaimAnswer::NotNow(4)), DETAILS), "86 01 1818 01 04 02 05"),
         (QueueReply::Claimed(None, AnswerDetails::default()), "86 01 1818 03 00 f6 f6"),
         (
-            QueueReply::Held(HoldReservationAnswer::Held { devices: 0, idle_seconds: 3 }, Some(9)),
-            "86 01 1819 00 00 03 09",
+            QueueReply::Held(HoldReservationAnswer::Held { devices: 0, idle_seconds: 3 }, LIMITS),
+            "88 01 1819 00 00 03 09 0a 0b",
         ),
         (QueueReply::Full(12_000), "83 01 181a 192ee0"),
     ] {
@@ -133,7 +136,7 @@ fn largest_enqueue_request_round_trips() {
     let longest = JobRequest {
         id: JobId::from_random(1 << 39),
         label: "a".repeat(JOB_LABEL_BYTES_MAX),
-        resources: Resources { gpus: u8::MAX, cpus: u16::MAX, memory_mib: u32::MAX },
+        resources: Resources { gpus: u8::MAX, cpus: u16::MAX, memory_mib: u32::MAX, gpu_share_mib: u32::MAX },
         min_free_memory_mib: u32::MAX,
         hosts: u16::MAX,
         time_limit_seconds: Some(u32::MAX),
@@ -188,9 +191,25 @@ fn batch_of_longest_claims_fits_one_datagram() {
         turn_unix_seconds: u64::MAX,
         followers: u32::MAX,
         intent: INTENT,
+        gpu_share_mib: 0,
     };
     let claim = Claim { request: u64::MAX, fitting: Claim::ALL, ..CLAIM };
     let message = Message::DetailedClaims(vec![DetailedClaim { claim, details }; CLAIMS_PER_DATAGRAM]);
     let plaintexts = encode(&message, PLAINTEXT_LEN_MIN);
     assert_eq!((plaintexts.len(), decode(&plaintexts[0])), (1, Ok(message)));
+}
+
+#[test]
+fn gpu_share_is_a_last_field() {
+    let mut job = job();
+    job.resources.gpu_share_mib = 10;
+    let request = Request::Queue(QueueRequest::Enqueue(TOKEN, vec![job]));
+    let body = decode_hex("84 01 17 09 81 8b 01 6161 02 03 04 05 06 f6 08 09 0a");
+    assert_eq!(encode_request(&request)[4..], body);
+    assert_eq!(decode_request(&body), Ok(request));
+
+    let mut claim = detailed_claim();
+    claim.details.gpu_share_mib = 10;
+    let message = Message::DetailedClaims(vec![claim]);
+    assert_eq!(decode(&encode(&message, PLAINTEXT_LEN_MIN).concat()), Ok(message));
 }

@@ -58,12 +58,12 @@ impl Submission {
         let request = JobRequest {
             id: lab.next_job_id(),
             label: String::new(),
-            resources: Resources { gpus: stream.gpus, ..Resources::default() },
+            resources: Resources { gpus: stream.gpus, gpu_share_mib: stream.gpu_share_mib, ..Resources::default() },
             min_free_memory_mib: 0,
             hosts: stream.hosts,
             time_limit_seconds: None,
             age_seconds: 0,
-            shape: u64::from(stream.gpus) << 16 | u64::from(stream.hosts),
+            shape: u64::from(stream.gpu_share_mib) << 32 | u64::from(stream.gpus) << 16 | u64::from(stream.hosts),
         };
 
         let seed = request.id.as_u64().to_string();
@@ -311,11 +311,8 @@ impl Job {
             let (host, hold) = self.holds[index];
             match lab.is_reachable(self.origin, host).then(|| self.hold(lab, host, hold)).flatten() {
                 Some(HoldReservationAnswer::Held { devices, .. }) => {
-                    assert_eq!(lab.hosts[host].occupied_gpus & devices, 0, "job {} is double-booked", self.number);
                     assert_eq!(devices.count_ones(), u32::from(hold.count));
-                    lab.hosts[host].occupied_gpus |= devices;
-                    // Half of the jobs never show in a sample, so only the reservation protects them.
-                    lab.hosts[host].visibly_busy_gpus |= devices * (self.number % 2);
+                    lab.hosts[host].occupy(self.number, devices, self.submission.stream.gpu_share_mib);
                     self.holds[index].1.active_gpu_mask = devices;
                 }
                 Some(HoldReservationAnswer::NotReady) | None => {
@@ -351,8 +348,7 @@ impl Job {
 
     fn vacate(&mut self, lab: &mut Lab, releases: bool) {
         for (host, hold) in std::mem::take(&mut self.holds) {
-            lab.hosts[host].occupied_gpus &= !hold.active_gpu_mask;
-            lab.hosts[host].visibly_busy_gpus &= !hold.active_gpu_mask;
+            lab.hosts[host].vacate(self.number);
             let now = lab.now;
             if releases {
                 lab.with_daemon(host, |daemon| daemon.ledger.release_reservation(now, hold.request, self.uid));

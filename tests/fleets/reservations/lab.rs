@@ -9,6 +9,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::time::Duration;
 
+use peermon::model::gpu_share::{SHARES_PER_GPU_MAX, ShareableGpu};
 use peermon::model::job::JobId;
 use peermon::model::reservation::SubscriptionTopic;
 use peermon::model::{Message, NodeId, Timestamp};
@@ -19,7 +20,7 @@ use peermon::scheduler::reservation::local_queue::ClockReadings;
 use super::checks::{Check, Observations};
 use super::job::{Job, Submission};
 use super::runner::{FIRST_RUNNER_PID, User};
-use super::scenario::{Arrivals, Length, MINUTE, Outcome, Scenario, StreamOutcome};
+use super::scenario::{Arrivals, GPU_MIB, Length, MINUTE, Outcome, Scenario, StreamOutcome};
 use crate::rng::TestRng;
 
 /// The hosts without GPUs, on which users submit. They come after the GPU hosts.
@@ -72,9 +73,35 @@ pub struct Host {
     deadline: Option<Timestamp>,
     partitioned_until: Timestamp,
     set_aside_gpus: u32,
-    /// GPUs with a running job, and those of them that the sensor sees as busy.
-    pub occupied_gpus: u32,
-    pub visibly_busy_gpus: u32,
+    /// The GPUs of each running job, and the memory that it takes of each.
+    running_jobs: BTreeMap<u32, (u32, u32)>,
+}
+
+impl Host {
+    /// Panics if that overbooks a GPU.
+    pub fn occupy(&mut self, job: u32, gpus: u32, share_mib: u32) {
+        self.running_jobs.insert(job, (gpus, if share_mib == 0 { GPU_MIB } else { share_mib }));
+        let sizes: Vec<u32> =
+            self.running_jobs.values().filter(|(other_gpus, _)| other_gpus & gpus != 0).map(|(_, mib)| *mib).collect();
+        assert!(
+            sizes.len() <= SHARES_PER_GPU_MAX && sizes.iter().sum::<u32>() <= GPU_MIB,
+            "job {job} is double-booked"
+        );
+    }
+
+    pub fn vacate(&mut self, job: u32) {
+        self.running_jobs.remove(&job);
+    }
+
+    fn occupied_gpus(&self) -> u32 {
+        self.running_jobs.values().fold(0, |all, (gpus, _)| all | gpus)
+    }
+
+    /// The memory that the sensor sees in use. Half of the jobs never show, so only the reservation protects them.
+    fn visibly_used_mib(&self, gpu: u32) -> u32 {
+        let visible_jobs = self.running_jobs.iter().filter(|(job, (gpus, _))| *job % 2 == 1 && gpus & gpu != 0);
+        visible_jobs.map(|(_, (_, mib))| mib).sum()
+    }
 }
 
 pub struct Lab {
@@ -199,7 +226,7 @@ impl Lab {
     }
 
     pub fn has_free_gpu(&self, host: usize) -> bool {
-        self.hosts[host].occupied_gpus | self.hosts[host].set_aside_gpus != self.all_gpus()
+        self.hosts[host].occupied_gpus() | self.hosts[host].set_aside_gpus != self.all_gpus()
     }
 
     pub fn queue_time(&self) -> ClockReadings {
@@ -328,8 +355,16 @@ impl Lab {
             }
             Event::Sample(host) => {
                 let gpus = if host < self.scenario.gpu_hosts { self.all_gpus() } else { 0 };
-                let idle = gpus & !self.hosts[host].visibly_busy_gpus;
-                self.with_daemon(host, |daemon| daemon.ledger.record_gpu_sample(now, (gpus, idle)));
+                let read_card = |gpu: u32| {
+                    let free_mib = GPU_MIB - self.hosts[host].visibly_used_mib(gpu);
+                    ShareableGpu { gpu, nominal_mib: GPU_MIB, offered_mib: GPU_MIB, free_mib }
+                };
+                let cards: Vec<ShareableGpu> = (0..gpus.count_ones()).map(|slot| read_card(1 << slot)).collect();
+                let idle = cards.iter().filter(|card| card.free_mib == GPU_MIB).map(|card| card.gpu).sum();
+                self.with_daemon(host, |daemon| {
+                    daemon.ledger.set_shareable_gpus(cards);
+                    daemon.ledger.record_gpu_sample(now, (gpus, idle));
+                });
             }
             Event::StartDaemon(host) => {
                 self.hosts[host].daemon = Some(ReservationEndpoint::new(now));
@@ -390,7 +425,7 @@ impl Lab {
 
     fn skip_if_quiet(&mut self) {
         let has_unclaimed_grant = |host: &Host| {
-            host.daemon.as_ref().is_none_or(|daemon| daemon.ledger.granted_gpus().granted != host.occupied_gpus)
+            host.daemon.as_ref().is_none_or(|daemon| daemon.ledger.granted_gpus().granted != host.occupied_gpus())
         };
         let may_have_lost_grant =
             self.scenario.loss_percent > 0 && (0..self.scenario.gpu_hosts).any(|host| self.has_free_gpu(host));
@@ -459,7 +494,7 @@ impl Lab {
         let part = (time - std::mem::replace(&mut self.measured_until, time)).div_duration_f64(self.scenario.duration);
         let gpu_count = self.scenario.gpu_hosts as f64 * f64::from(self.scenario.gpus_per_host);
         for (host, set_aside_time) in self.hosts.iter().zip(&mut self.outcome.set_aside_time) {
-            self.outcome.busy += part * f64::from(host.occupied_gpus.count_ones()) / gpu_count;
+            self.outcome.busy += part * f64::from(host.occupied_gpus().count_ones()) / gpu_count;
             *set_aside_time += if host.set_aside_gpus == 0 { 0.0 } else { part };
         }
     }

@@ -2,6 +2,7 @@
 //! `PEERMON_SEED` selects another run.
 
 mod checks;
+mod gpu_shares;
 mod job;
 mod lab;
 mod login;

@@ -10,6 +10,9 @@ pub const MINUTE: Duration = Duration::from_secs(60);
 pub const HOUR: Duration = Duration::from_secs(3_600);
 pub const DAY: Duration = Duration::from_secs(86_400);
 
+/// The size of every GPU.
+pub const GPU_MIB: u32 = 80 << 10;
+
 #[derive(Clone)]
 pub struct Scenario {
     pub gpu_hosts: usize,
@@ -82,6 +85,8 @@ pub enum Policy {
 pub struct Stream {
     pub user: u32,
     pub gpus: u8,
+    /// The size in `--gpu share:SIZE`, or zero.
+    pub gpu_share_mib: u32,
     pub hosts: u16,
     pub arrivals: Arrivals,
     pub length: Length,
@@ -132,6 +137,7 @@ impl Stream {
         Self {
             user,
             gpus: 1,
+            gpu_share_mib: 0,
             hosts: 1,
             arrivals,
             length: Length::Exponential(2 * HOUR),

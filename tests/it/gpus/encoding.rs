@@ -17,7 +17,7 @@ fn timestamp(seconds: i64) -> Timestamp {
 }
 
 fn with_reservation(mut facts: HostFacts, gpus: u32) -> HostFacts {
-    let reservation = GpuReservation { gpus, user: Some("bob".to_owned()), since: timestamp(1) };
+    let reservation = GpuReservation { gpus, user: Some("bob".to_owned()), since: timestamp(1), share_left_mib: None };
     GpuPublisher::default().add_reservations_to_facts(timestamp(10), &mut facts, &[reservation], 2);
     facts
 }
@@ -137,7 +137,7 @@ fn time_in_gpu_state_resets_on_state_change() {
         publisher.add_reservations_to_facts(timestamp(now), &mut facts, reservations, 0);
         Gpus::from_host_including_unusable(&peer_view("node1", &facts)).unwrap().list[0].state_seconds.unwrap()
     };
-    let job = [GpuReservation { gpus: 1, user: None, since: timestamp(95) }];
+    let job = [GpuReservation { gpus: 1, user: None, since: timestamp(95), share_left_mib: None }];
     let durations = [
         state_seconds(10, &[]),
         state_seconds(70, &[]),
@@ -173,7 +173,7 @@ fn sixteen_busy_gpus_fit_in_one_report() {
         };
         let mut facts = gpu_facts((0..16).map(gpu).collect());
         facts.report_facts.put(1_000, &vec![0; other_facts]);
-        let job = |n: i64| GpuReservation { gpus: 1 << (2 * n), user: None, since: timestamp(n) };
+        let job = |n: i64| GpuReservation { gpus: 1 << (2 * n), user: None, since: timestamp(n), share_left_mib: None };
         GpuPublisher::default().add_reservations_to_facts(
             timestamp(100),
             &mut facts,

@@ -16,7 +16,12 @@ pub(super) fn lab() -> FakeDaemon {
         a100(),
         a100(),
     ]);
-    let job = GpuReservation { gpus: 0b100, user: Some("bob".to_owned()), since: Timestamp::from_micros(0) };
+    let job = GpuReservation {
+        gpus: 0b100,
+        user: Some("bob".to_owned()),
+        since: Timestamp::from_micros(0),
+        share_left_mib: None,
+    };
     GpuPublisher::default().add_reservations_to_facts(Timestamp::from_micros(124_000_000), &mut server, &[job], 3);
     QueueState { waiting: 3, ..Default::default() }.add_to_facts(&mut server);
     let desktop = gpu_facts(vec![idle_gpu("T4", 15_360)]);
@@ -55,7 +60,7 @@ fn gpu_json_field_names_are_stable() {
         "host": "node2", "index": 1, "vendor": "nvidia", "model": "A100", "mig": false,
         "memory_total_bytes": 40_u64 << 30, "memory_used_bytes": 20_u64 << 30, "utilization_percent": 97,
         "temperature_celsius": 71, "state": "busy", "state_seconds": 1, "user_names": ["ada"], "host_waiting": 3,
-        "note": null, "set_aside": false,
+        "note": null, "set_aside": false, "share_left_bytes": null,
     });
     assert_eq!((&listing["schema"], &listing["gpus"][1]), (&json!(1), &expected));
     // `serve` publishes gpu_list without --people.
@@ -75,7 +80,7 @@ pub(super) fn host_with_set_aside_gpu() -> HostView {
         set_aside_memory_mib: 0,
     }
     .add_to_facts(&mut facts);
-    let job = GpuReservation { gpus: 1, user: None, since: Timestamp::ZERO };
+    let job = GpuReservation { gpus: 1, user: None, since: Timestamp::ZERO, share_left_mib: None };
     GpuPublisher::default().add_reservations_to_facts(Timestamp::ZERO, &mut facts, &[job], 1_000);
     HostView { cores: Some(8), load1_hundredths: Some(0), ..peer_view("node1", &facts) }
 }

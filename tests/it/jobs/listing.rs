@@ -35,7 +35,7 @@ fn enqueue(host: &Host, count: u64) {
     let job = |number| JobRequest {
         id: JobId::from_random(count - number),
         label: format!("sweep-{number}"),
-        resources: Resources { gpus: 1, cpus: 0, memory_mib: 0 },
+        resources: Resources { gpus: 1, cpus: 0, memory_mib: 0, gpu_share_mib: 0 },
         min_free_memory_mib: 0,
         hosts: 1,
         time_limit_seconds: None,
@@ -76,7 +76,7 @@ fn wait_reason_states_what_job_needs() {
         let job = JobRequest {
             id: JobId::from_random(number),
             label: "train".to_owned(),
-            resources: Resources { gpus: count, cpus: count.into(), memory_mib: 0 },
+            resources: Resources { gpus: count, cpus: count.into(), memory_mib: 0, gpu_share_mib: 0 },
             min_free_memory_mib: 0,
             hosts,
             time_limit_seconds: None,
@@ -189,7 +189,7 @@ fn jobs_filter_by_host_and_user() {
         origin: None,
         hosts: vec![host.parse().unwrap()],
         host_count: 1,
-        resources: Resources { gpus: 1, cpus: 0, memory_mib: 0 },
+        resources: Resources { gpus: 1, cpus: 0, memory_mib: 0, gpu_share_mib: 0 },
         age_seconds: 0,
         gpu_idle_seconds: None,
         reason: None,

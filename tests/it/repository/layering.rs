@@ -26,7 +26,7 @@ const LAYERS: &[Layer] = &[
     ("scheduler", Kind::Pure, &[]),
     ("scheduler::dispatch", Kind::Pure, &["model", "model::parse"]),
     ("scheduler::placement", Kind::Pure, &["model", "model::parse", "facts"]),
-    ("scheduler::reservation", Kind::Pure, &["model", "model::reservation"]),
+    ("scheduler::reservation", Kind::Pure, &["model", "model::reservation", "facts"]),
     // Only in unit tests.
     ("support", Kind::Io, &[]),
     ("os", Kind::Io, &["model", "model::parse", "support"]),

@@ -66,7 +66,7 @@ fn host(number: u32) -> HostView {
         host = rows::host_with_load(&format!("gpu{number}"), 0.0, 64, 512);
         let list = (0..count).map(|index| gpu(model, gib, (index < 7 - 2 * seat).then_some(user.as_str()))).collect();
         Gpus { trouble: None, list }.add_to_facts(&mut facts);
-        let job = GpuReservation { gpus: 1, user: Some(user), since: time_ago(5_400) };
+        let job = GpuReservation { gpus: 1, user: Some(user), since: time_ago(5_400), share_left_mib: None };
         GpuPublisher::default().add_reservations_to_facts(
             time_ago(0),
             &mut facts,
@@ -181,7 +181,7 @@ pub(super) fn job(number: u64, user: Option<&str>, label: Option<String>, hosts:
         origin: None,
         hosts: hosts.iter().map(|name| name.parse().unwrap()).collect(),
         host_count: u16::try_from(hosts.len().max(1)).unwrap(),
-        resources: Resources { gpus: 2, cpus: 0, memory_mib: 0 },
+        resources: Resources { gpus: 2, cpus: 0, memory_mib: 0, gpu_share_mib: 0 },
         age_seconds: 300,
         gpu_idle_seconds: None,
         reason: hosts.is_empty().then_some(WaitReason::Gpus),

@@ -43,6 +43,7 @@ fn with_gpus(host: HostView, list: Vec<Gpu>, users: &[&str]) -> HostView {
         gpus: 1 << slot,
         user: Some((*user).to_owned()),
         since: time_ago(60),
+        share_left_mib: None,
     };
     let reservations: Vec<_> = users.iter().enumerate().map(reserve).collect();
     with_facts(host, |facts| {

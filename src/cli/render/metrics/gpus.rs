@@ -11,7 +11,7 @@ pub(super) const METRICS: &[Metric] = &[
         help: "The vendor of a GPU, whether it is a MIG instance, and an explanation of its state",
         samples: |host| {
             let sample = |gpu: &GpuRow| {
-                let (mig, note) = (gpu.mig.to_string(), gpu.note.unwrap_or_default());
+                let (mig, note) = (gpu.mig.to_string(), gpu.lasting_note.unwrap_or_default());
                 (gpu_labels(gpu, &[("vendor", gpu.vendor.as_str()), ("mig", &mig), ("note", note)]), 1.0)
             };
             rows_with_unique_indices(host).iter().map(sample).collect()

@@ -30,6 +30,8 @@ pub(super) struct Grant {
     pub claimant: Option<String>,
     /// One bit per GPU, or the *job slot*, which makes jobs that reserve nothing else start one at a time.
     pub devices: u32,
+    /// The size of its share of its one GPU. Zero if it has its GPUs whole.
+    pub gpu_share_mib: u32,
     pub cpus: u32,
     pub memory_mib: u32,
     /// Memory that the job is about to allocate, so that samples do not show it yet.
@@ -56,6 +58,7 @@ impl Grant {
             request,
             claimant: None,
             devices: allocation.devices,
+            gpu_share_mib: allocation.gpu_share_mib,
             cpus: allocation.cpus,
             memory_mib: allocation.memory_mib,
             pending_allocation_mib: allocation.free_memory_mib,
@@ -68,6 +71,10 @@ impl Grant {
 
     pub fn gpu_mask(&self) -> u32 {
         self.devices & ALL_GPUS_MASK
+    }
+
+    pub fn is_gpu_share(&self) -> bool {
+        self.gpu_share_mib > 0
     }
 
     /// The mask in the answer to its claim. A grant of only CPUs or memory reports the job slot, because a mask of zero
@@ -84,9 +91,10 @@ impl Grant {
         self.expires_at <= now && self.holder.as_ref().is_none_or(|holder| holder.processes.is_empty())
     }
 
-    pub fn holdings(&self) -> Holdings {
+    pub fn holdings(&self, charged_gpus: f64) -> Holdings {
         Holdings {
-            gpus: self.gpu_mask().count_ones(),
+            gpus: charged_gpus,
+            gpu_mask: self.gpu_mask(),
             cpus: self.cpus,
             memory_mib: self.memory_mib.max(self.pending_allocation_mib),
             has_job_slot: self.devices & Claim::JOB_SLOT != 0,

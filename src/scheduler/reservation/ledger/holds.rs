@@ -30,6 +30,10 @@ const LATE_HOLDER_PRIORITY_PERIOD: Duration = Duration::from_millis(500);
 /// requests.
 const JOB_RESTORE_PERIOD: Duration = Duration::from_secs(120);
 
+/// While a share is held, each renewal asks for a sample that is at most this old, so that a job that exceeds its share
+/// is found before its neighbours fail.
+const SHARED_GPU_SAMPLE_AGE_MAX: Duration = Duration::from_millis(900);
+
 /// Bounds the memory that one local user can make the daemon use.
 pub(super) const HOLDS_PER_USER_MAX: usize = 1_024;
 
@@ -48,6 +52,12 @@ impl ReservationLedger {
     ) -> HoldReservationAnswer {
         self.advance(now);
         self.needs_sample |= hold.count > 0 && !self.measured.has_recent_gpu_sample(now);
+        self.needs_sample |= job.resources.gpu_share_mib > 0
+            && self
+                .measured
+                .gpus_sampled_at
+                .is_some_and(|sampled_at| now.since(sampled_at) > SHARED_GPU_SAMPLE_AGE_MAX);
+
         let answer = match self.find_or_make_grant(now, hold, &owner, job.resources) {
             Ok(index) => self.register_holder(now, index, owner, job),
             Err(answer) => answer,
@@ -107,6 +117,11 @@ impl ReservationLedger {
         let demand = Demand {
             fitting: hold.acceptable_gpus & ALL_GPUS_MASK,
             count: hold.count,
+            gpu_share_mib: if hold.count == 1 && hold.active_gpu_mask.count_ones() <= 1 {
+                resources.gpu_share_mib
+            } else {
+                0
+            },
             cpus: resources.cpus.into(),
             memory_mib: resources.memory_mib,
             free_memory_mib: resources.memory_mib,
@@ -135,23 +150,27 @@ impl ReservationLedger {
             return Ok(Pool::default());
         }
 
-        let held_gpu_count = owner.name.as_ref().map_or(0, |name| self.usage.gpu_count_held_by(name));
-        if self.limits.max_gpus_per_user.is_some_and(|limit| held_gpu_count + demand.gpu_count() > limit.into()) {
-            return Err(HoldReservationAnswer::Unavailable);
-        }
+        // A user at the limit can get only further shares of the user's own GPUs.
+        let own_gpu_mask = owner.name.as_ref().map_or(0, |name| self.usage.gpus_held_by(name));
+        let gpu_count = own_gpu_mask.count_ones() + demand.gpu_count();
+        let is_at_limit =
+            demand.has_gpus() && self.limits.max_gpus_per_user.is_some_and(|limit| gpu_count > limit.into());
+        let demand = &Demand { fitting: demand.fitting & if is_at_limit { own_gpu_mask } else { u32::MAX }, ..*demand };
 
         let may_skip_queue = now.since(self.started_at) < RESTART_GRACE_PERIOD + LATE_HOLDER_PRIORITY_PERIOD
             || self.queue.entries.iter().any(|entry| entry.was_granted && entry.request.number == hold.request);
         // `free` ignores the waiting requests, and `remaining` is what they leave.
         let available_pool_for = |idle_gpu_mask| {
             let plan = self.make_plan(now, idle_gpu_mask);
-            if may_skip_queue { plan.free } else { plan.remaining }
+            let (pool, rooms) =
+                if may_skip_queue { (plan.free, plan.free_rooms) } else { (plan.remaining, plan.remaining_rooms) };
+            rooms.pool_for(demand, pool)
         };
         let pool = available_pool_for(self.measured.idle_gpu_mask);
         // `has_fresh_data_for` is false if a sample that this demand needs is missing. It is also false in the daemon's
         // first 5 s, while running jobs restore their reservations.
         if pool.shortage_reason(demand).is_none() && self.has_fresh_data_for(now, demand) {
-            return Ok(pool.partial_allocation_for(demand));
+            return Ok(self.allocate(pool, demand));
         }
 
         // If a new sample could make the job fit, request one and answer `NotReady`. Otherwise refuse.
@@ -185,23 +204,17 @@ impl ReservationLedger {
         let predates_daemon = u64::from(hold.age_seconds) + 1 >= uptime.as_secs();
         let is_in_restore_period = uptime < RESTART_GRACE_PERIOD || uptime < JOB_RESTORE_PERIOD && predates_daemon;
 
-        // Refuse the job if one of its GPUs has a holder. After the restore period, also refuse it if one may be idle
-        // and is wanted: a waiting request could use it, or it is granted to a job that has not arrived.
+        // Refuse the job if the holders of its GPUs leave no room. After the restore period, also refuse it if one may
+        // be idle and is wanted: a waiting request could use it, or it is granted to a job that has not arrived.
         //
         // A GPU may be idle if the last sample says so, if the driver may still be releasing it, or if there is no
         // recent sample.
-        let mut held = 0;
-        let mut wanted = self.queue.active_requests().fold(0, |all, other| all | other.demand.fitting);
-        for grant in &self.grants {
-            if grant.holder.is_some() {
-                held |= grant.devices;
-            } else {
-                wanted |= grant.devices;
-            }
-        }
+        let awaited = self.queue.active_requests().fold(0, |all, other| all | other.demand.fitting);
+        let unclaimed_grants = self.grants.iter().filter(|grant| grant.holder.is_none());
+        let wanted = unclaimed_grants.fold(awaited, |all, grant| all | grant.devices);
         let contested_gpu_mask =
             if is_in_restore_period { 0 } else { wanted & self.measured.possibly_idle_gpu_mask(now) };
-        if devices & (held | contested_gpu_mask) != 0 {
+        if devices & contested_gpu_mask != 0 || !self.fits_beside_holders(devices, demand) {
             return Err(HoldReservationAnswer::Unavailable);
         }
 
@@ -212,19 +225,21 @@ impl ReservationLedger {
             grant.holder.is_some() || grant.devices & devices == 0 && !is_superseded
         });
 
+        let gpus =
+            Pool { devices, gpu_share_mib: if devices == 0 { 0 } else { demand.gpu_share_mib }, ..Pool::default() };
         let reserved = self.reserved_resources();
         let are_cpus_and_memory_free = !self.queue.active_requests().any(|other| other.demand.needs_cpus_or_memory())
             && u32::from(reserved.cpus) + demand.cpus <= self.measured.host.cores.into()
             && reserved.memory_mib.saturating_add(demand.memory_mib) <= self.measured.host.memory_total_mib;
         if !is_in_restore_period && !are_cpus_and_memory_free {
-            return Ok(Pool { devices, ..Pool::default() });
+            return Ok(gpus);
         }
 
         self.measured.record_restored_cpus(demand.cpus);
         // `free_memory_mib` is kept back from the measured free memory, because the job may not have allocated it yet.
         let is_still_allocating_memory = Duration::from_secs(hold.age_seconds.into()) < MEMORY_RAMP_UP_TIME;
         let free_memory_mib = if is_still_allocating_memory { demand.memory_mib } else { 0 };
-        Ok(Pool { devices, cpus: demand.cpus, memory_mib: demand.memory_mib, free_memory_mib })
+        Ok(Pool { cpus: demand.cpus, memory_mib: demand.memory_mib, free_memory_mib, ..gpus })
     }
 
     fn register_holder(
@@ -234,6 +249,7 @@ impl ReservationLedger {
         owner: ReservationOwner,
         job: HostedJob,
     ) -> HoldReservationAnswer {
+        let holdings = self.grants[index].holdings(self.charged_gpus(&self.grants[index]));
         let grant = &mut self.grants[index];
         let is_new_holder = grant.holder.is_none();
         let holder = grant.holder.get_or_insert_with(|| Holder {
@@ -258,8 +274,7 @@ impl ReservationLedger {
         let is_fulfilled_entry = |entry: &mut QueueEntry| is_new_holder && entry.request.number == grant.request;
         for entry in self.queue.entries.extract_if(.., is_fulfilled_entry) {
             if !entry.set_aside_time.is_zero() {
-                self.set_aside_limiter
-                    .record_start(self.measured.dominant_share(grant.holdings()), entry.set_aside_time);
+                self.set_aside_limiter.record_start(self.measured.dominant_share(holdings), entry.set_aside_time);
             }
         }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::request::ALL_GPUS_MASK;
 use super::usage::Holdings;
 use crate::model::Timestamp;
+use crate::model::gpu_share::ShareableGpu;
 
 /// Maximum age of the sample on which a grant of GPUs is based.
 const GPU_SAMPLE_AGE_MAX: Duration = Duration::from_secs(5);
@@ -41,6 +42,15 @@ pub struct HostSample {
     pub memory_available_mib: u32,
 }
 
+/// What the locks of the other peermon networks on this machine show, apart from the GPUs that they have reserved.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OtherNetworkLocks {
+    /// The uid and the GPU mask of each running job whose user is known.
+    pub jobs: Vec<(u32, u32)>,
+    /// The GPUs that are shared here, and for which such a network waits.
+    pub awaited_gpu_mask: u32,
+}
+
 /// The latest samples. Masks have one bit per GPU, as in [`crate::model::Claim::fitting`].
 #[derive(Clone, Debug, Default)]
 pub(super) struct Measurements {
@@ -48,6 +58,8 @@ pub(super) struct Measurements {
     pub idle_gpu_mask: u32,
     /// Reserved by another network on this machine.
     pub other_network_gpu_mask: u32,
+    pub other_network_locks: OtherNetworkLocks,
+    pub shareable_gpus: Vec<ShareableGpu>,
     pub gpus_sampled_at: Option<Timestamp>,
     /// Released GPUs that have not been seen idle since, and the time of their last release.
     releases: Vec<(u32, Timestamp)>,
@@ -92,6 +104,11 @@ impl Measurements {
         self.reserved_load_at_sample += f64::from(cpus);
     }
 
+    /// The GPU whose bit is the only one in `gpu_mask`, if it can be divided into shares.
+    pub fn shareable_gpu(&self, gpu_mask: u32) -> Option<ShareableGpu> {
+        self.shareable_gpus.iter().copied().find(|gpu| gpu.gpu == gpu_mask)
+    }
+
     pub fn has_recent_gpu_sample(&self, now: Timestamp) -> bool {
         self.gpus_sampled_at.is_some_and(|sampled_at| now.since(sampled_at) <= GPU_SAMPLE_AGE_MAX)
     }
@@ -125,10 +142,10 @@ impl Measurements {
 
     /// The largest fraction of any resource, as in dominant resource fairness.
     pub fn dominant_share(&self, held: Holdings) -> f64 {
-        let fraction = |part: u32, total: u32| f64::from(part) / f64::from(total.max(part).max(1));
+        let fraction = |part: f64, total: u32| part / f64::from(total.max(1)).max(part);
         fraction(held.gpus, self.installed_gpu_mask.count_ones())
-            .max(fraction(held.cpus, self.host.cores.into()))
-            .max(fraction(held.memory_mib, self.host.memory_total_mib))
+            .max(fraction(held.cpus.into(), self.host.cores.into()))
+            .max(fraction(held.memory_mib.into(), self.host.memory_total_mib))
             .max(if held.has_job_slot { JOB_SLOT_USAGE_SHARE } else { 0.0 })
     }
 

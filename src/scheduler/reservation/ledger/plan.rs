@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use super::gpu_shares::Rooms;
 use super::request::{ALL_GPUS_MASK, Demand, Request};
 use super::usage::Holdings;
 use super::{RESTART_GRACE_PERIOD, ReservationLedger};
@@ -28,6 +29,8 @@ const PROBE_SET_ASIDE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct Pool {
     /// One bit per GPU, and one for the *job slot*, which makes jobs that reserve nothing else start one at a time.
     pub devices: u32,
+    /// In a part that is a GPU share, its size. Otherwise zero.
+    pub gpu_share_mib: u32,
     pub cpus: u32,
     /// Installed memory less reservations.
     pub memory_mib: u32,
@@ -63,6 +66,7 @@ impl Pool {
         }
         Self {
             devices,
+            gpu_share_mib: 0,
             cpus: self.cpus.min(demand.cpus),
             memory_mib: self.memory_mib.min(demand.memory_mib),
             free_memory_mib: self.free_memory_mib.min(demand.free_memory_mib),
@@ -72,6 +76,7 @@ impl Pool {
     fn without(self, part: Self) -> Self {
         Self {
             devices: self.devices & !part.devices,
+            gpu_share_mib: 0,
             cpus: self.cpus.saturating_sub(part.cpus),
             memory_mib: self.memory_mib.saturating_sub(part.memory_mib),
             free_memory_mib: self.free_memory_mib.saturating_sub(part.free_memory_mib),
@@ -100,14 +105,27 @@ pub(super) struct Plan {
     pub free: Pool,
     /// What is left after the waiters have withheld their parts.
     pub remaining: Pool,
+    /// The same two for the GPUs that are shared, which are in neither pool.
+    pub free_rooms: Rooms,
+    pub remaining_rooms: Rooms,
 }
 
 impl ReservationLedger {
     /// Plans on the assumption that `idle_gpu_mask` are idle.
     pub(super) fn make_plan(&self, now: Timestamp, idle_gpu_mask: u32) -> Plan {
+        self.plan_with_rooms(now, idle_gpu_mask, self.free_rooms(now, idle_gpu_mask))
+    }
+
+    pub(super) fn plan_with_rooms(&self, now: Timestamp, idle_gpu_mask: u32, free_rooms: Rooms) -> Plan {
         let free = self.free_pool(idle_gpu_mask);
         let order = self.queue.service_order(&self.usage);
-        let mut plan = Plan { allotments: Vec::with_capacity(order.len()), free, remaining: free };
+        let mut plan = Plan {
+            allotments: Vec::with_capacity(order.len()),
+            free,
+            remaining: free,
+            remaining_rooms: free_rooms.clone(),
+            free_rooms,
+        };
 
         let mut earliest_placeholder_claim_time: Option<Timestamp> = None;
         for index in order {
@@ -130,7 +148,13 @@ impl ReservationLedger {
                     earliest_placeholder_claim_time.into_iter().chain([entry.last_heard]).min();
             }
 
-            plan.remaining = plan.remaining.without(allotment.withheld_resources);
+            let part = allotment.withheld_resources;
+            plan.remaining = plan.remaining.without(part);
+            if part.gpu_share_mib > 0
+                && let Some(gpu) = self.measured.shareable_gpu(part.devices)
+            {
+                plan.remaining_rooms.take(gpu, part.gpu_share_mib);
+            }
             plan.allotments.push((index, allotment));
         }
         plan
@@ -138,21 +162,22 @@ impl ReservationLedger {
 
     /// The result for `request` if it comes after all requests in `plan`.
     pub(super) fn compute_allotment(&self, now: Timestamp, plan: &Plan, request: &Request) -> Allotment {
-        let demand = &request.demand;
-        let available = plan.remaining;
-        let refused_allotment = |reason| Allotment {
-            wait_reason: Some(reason),
-            available,
-            withheld_resources: Pool::default(),
-            is_set_aside: false,
+        let demand = &match self.permitted_demand(now, plan, request) {
+            Ok(demand) => demand,
+            Err(reason) => {
+                return Allotment {
+                    wait_reason: Some(reason),
+                    available: plan.remaining,
+                    withheld_resources: Pool::default(),
+                    is_set_aside: false,
+                };
+            }
         };
-        if let Some(reason) = self.policy_wait_reason(now, plan, request) {
-            return refused_allotment(reason);
-        }
+        let available = plan.remaining_rooms.pool_for(demand, plan.remaining);
 
         // The reason names a resource only if the host lacks it even without the earlier requests.
         let wait_reason = available.shortage_reason(demand).map(|_| {
-            plan.free.shortage_reason(demand).unwrap_or_else(|| {
+            plan.free_rooms.pool_for(demand, plan.free).shortage_reason(demand).unwrap_or_else(|| {
                 let is_set_aside = plan.allotments.iter().any(|(_, allotment)| allotment.is_set_aside);
                 if is_set_aside { WaitReason::SetAside } else { WaitReason::EarlierJobs }
             })
@@ -163,8 +188,7 @@ impl ReservationLedger {
         let can_start = wait_reason.is_none() && !request.intent.is_probe;
         let wants_set_aside = request.intent.set_aside || wait_reason.is_none();
         let should_withhold = can_start || wants_set_aside && self.may_set_aside_for(now, request);
-        let withheld_resources =
-            if should_withhold { available.partial_allocation_for(demand) } else { Pool::default() };
+        let withheld_resources = if should_withhold { self.allocate(available, demand) } else { Pool::default() };
         Allotment {
             wait_reason,
             available,
@@ -184,6 +208,7 @@ impl ReservationLedger {
         let restored_at = self.started_at.after(RESTART_GRACE_PERIOD);
         let attainable_resources = Pool {
             devices: self.measured.usable_gpu_mask(self.reserved_gpus(), restored_at) | Claim::JOB_SLOT,
+            gpu_share_mib: 0,
             cpus: self.measured.usable_cpus(),
             memory_mib: self.measured.host.memory_total_mib,
             free_memory_mib: held_memory_mib.fold(self.measured.host.memory_available_mib, u32::saturating_add),
@@ -199,27 +224,25 @@ impl ReservationLedger {
     pub(super) fn missing_resource_share(&self, pool: Pool, demand: &Demand) -> f64 {
         let memory_mib = demand.memory_mib.saturating_sub(pool.memory_mib);
         self.measured.dominant_share(Holdings {
-            gpus: demand.gpu_count().saturating_sub((pool.devices & demand.fitting).count_ones()),
+            gpus: demand.gpu_count().saturating_sub((pool.devices & demand.fitting).count_ones()).into(),
             cpus: demand.cpus.saturating_sub(pool.cpus),
             memory_mib: memory_mib.max(demand.free_memory_mib.saturating_sub(pool.free_memory_mib)),
-            has_job_slot: false,
+            ..Holdings::default()
         })
     }
 
-    /// Why `request` must wait regardless of how much is free.
-    fn policy_wait_reason(&self, now: Timestamp, plan: &Plan, request: &Request) -> Option<WaitReason> {
+    /// What `request` may get, or why it must wait regardless of how much is free.
+    fn permitted_demand(&self, now: Timestamp, plan: &Plan, request: &Request) -> Result<Demand, WaitReason> {
         let exceeds_time_limit = (request.time_limit_seconds.zip(self.limits.max_job_time_seconds))
             .is_some_and(|(requested, limit)| requested > limit);
         if request.is_placeholder || exceeds_time_limit {
-            return Some(WaitReason::NoEligibleHost);
+            return Err(WaitReason::NoEligibleHost);
         }
         if !request.demand.has_gpus() {
-            return None;
+            return Ok(request.demand);
         }
 
-        if self.would_exceed_gpu_limit(plan, request) {
-            return Some(WaitReason::UserLimit);
-        }
+        let demand = self.restrict_to_gpu_limit(plan, request).ok_or(WaitReason::UserLimit)?;
 
         // A user who has used up the credit for wasted GPU time gets no further GPUs while an earlier grant still
         // awaits its job.
@@ -227,31 +250,38 @@ impl ReservationLedger {
             && self.grants.iter().any(|grant| {
                 grant.holder.is_none() && grant.gpu_mask() != 0 && grant.claimant.as_ref() == Some(&request.user)
             });
-        if is_throttled { Some(WaitReason::EarlierJobs) } else { None }
+        if is_throttled { Err(WaitReason::EarlierJobs) } else { Ok(demand) }
     }
 
-    /// Whether `request` would exceed `max_gpus_per_user`, counting its user's grants and earlier requests in `plan`.
-    fn would_exceed_gpu_limit(&self, plan: &Plan, request: &Request) -> bool {
-        let Some(limit) = self.limits.max_gpus_per_user else { return false };
+    /// Applies `max_gpus_per_user` to `request`, counting its user's grants and earlier requests in `plan`. A user at
+    /// the limit can get only further shares of the user's own GPUs. Returns `None` if there is no such way.
+    fn restrict_to_gpu_limit(&self, plan: &Plan, request: &Request) -> Option<Demand> {
+        let Some(limit) = self.limits.max_gpus_per_user else { return Some(request.demand) };
 
-        let same_user_allotments =
-            plan.allotments.iter().filter(|(index, _)| self.queue.entries[*index].request.user == request.user);
-        let withheld_gpu_count = |(index, allotment): &(usize, Allotment)| {
+        let mut own_gpu_mask = self.usage.gpus_held_by(&request.user);
+        let mut gpu_count = request.demand.gpu_count();
+        for (index, allotment) in &plan.allotments {
             let earlier = &self.queue.entries[*index].request;
+            if earlier.user != request.user {
+                continue;
+            }
+
+            own_gpu_mask |= allotment.withheld_resources.devices & ALL_GPUS_MASK;
             // An earlier request that waits at the limit counts in full if it has chosen this host. Otherwise the
             // user's smaller jobs would keep overtaking it, and it would never get below the limit.
             if earlier.intent.set_aside
                 && allotment.wait_reason == Some(WaitReason::UserLimit)
                 && !self.is_larger_than_gpu_limit(earlier)
             {
-                earlier.demand.gpu_count()
-            } else {
-                (allotment.withheld_resources.devices & ALL_GPUS_MASK).count_ones()
+                gpu_count += earlier.demand.gpu_count();
             }
-        };
+        }
 
-        let withheld_resources: u32 = same_user_allotments.map(withheld_gpu_count).sum();
-        self.usage.gpu_count_held_by(&request.user) + withheld_resources + request.demand.gpu_count() > limit.into()
+        if own_gpu_mask.count_ones() + gpu_count <= limit.into() {
+            return Some(request.demand);
+        }
+        let fitting = plan.remaining_rooms.gpus_that_fit(&request.demand) & own_gpu_mask;
+        (fitting != 0).then_some(Demand { fitting, ..request.demand })
     }
 
     /// Whether `request` would exceed `max_gpus_per_user` even if its user held nothing.
@@ -263,6 +293,7 @@ impl ReservationLedger {
     pub(super) fn free_pool(&self, idle_gpu_mask: u32) -> Pool {
         let measured = Pool {
             devices: idle_gpu_mask & !self.measured.other_network_gpu_mask | Claim::JOB_SLOT,
+            gpu_share_mib: 0,
             cpus: self.measured.usable_cpus(),
             memory_mib: self.measured.host.memory_total_mib,
             free_memory_mib: self.measured.host.memory_available_mib,
@@ -271,6 +302,7 @@ impl ReservationLedger {
         self.grants.iter().fold(measured, |pool, grant| {
             pool.without(Pool {
                 devices: grant.devices,
+                gpu_share_mib: grant.gpu_share_mib,
                 cpus: grant.cpus,
                 memory_mib: grant.memory_mib,
                 free_memory_mib: grant.pending_allocation_mib,

@@ -14,6 +14,8 @@ pub(super) struct Demand {
     /// at a time.
     pub fitting: u32,
     pub count: u8,
+    /// The size of the share that it needs of its one GPU, or zero.
+    pub gpu_share_mib: u32,
     pub cpus: u32,
     pub memory_mib: u32,
     /// The memory that must be measured as free. At least `memory_mib`.
@@ -66,6 +68,7 @@ impl Request {
         let mut demand = Demand {
             fitting: claim.fitting,
             count: claim.count,
+            gpu_share_mib: if claim.count == 1 { details.gpu_share_mib } else { 0 },
             cpus: details.cpus.into(),
             memory_mib: details.memory_mib,
             free_memory_mib: details.memory_mib.max(details.min_free_memory_mib),

@@ -1,5 +1,6 @@
 mod amounts;
 mod fairness;
+mod gpu_shares;
 mod life_cycle;
 mod restoring;
 mod setting_aside;
@@ -114,6 +115,7 @@ fn job(user: &str, number: u32, gpus: u8) -> TestJob {
         turn_unix_seconds: number.into(),
         followers: 0,
         intent: ClaimIntent::default(),
+        gpu_share_mib: 0,
     };
     TestJob { number, claim: Claim { fitting, count: gpus.max(1), ..job_claim(number) }, details }
 }
@@ -166,7 +168,12 @@ impl TestJob {
         let job = HostedJob {
             id: self.details.job,
             label: String::new(),
-            resources: Resources { gpus: count, cpus: self.details.cpus, memory_mib: self.details.memory_mib },
+            resources: Resources {
+                gpus: count,
+                cpus: self.details.cpus,
+                memory_mib: self.details.memory_mib,
+                gpu_share_mib: self.details.gpu_share_mib,
+            },
             hosts: self.details.hosts,
             time_limit_seconds: None,
             leader_pid: self.number,
@@ -373,7 +380,10 @@ fn reservations_include_user_names_only_if_sharing_is_enabled() {
     let mut ledger = full_ledger();
     for (is_shared, expected) in [(true, Some("ada")), (false, None)] {
         ledger.set_user_name_sharing(is_shared);
-        assert_eq!(ledger.reservations().map(|(.., name)| name).collect::<Vec<_>>(), [expected; 4]);
+        assert_eq!(
+            ledger.reservations().map(|reservation| reservation.user).collect::<Vec<_>>(),
+            vec![expected.map(str::to_owned); 4]
+        );
     }
 }
 

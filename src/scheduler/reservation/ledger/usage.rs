@@ -18,7 +18,10 @@ const ACCOUNTS_MAX: usize = 1_024;
 /// What one user's grants amount to.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Holdings {
-    pub gpus: u32,
+    /// A shared GPU counts in part.
+    pub gpus: f64,
+    /// The GPUs on which the user has anything.
+    pub gpu_mask: u32,
     pub cpus: u32,
     pub memory_mib: u32,
     pub has_job_slot: bool,
@@ -63,6 +66,7 @@ impl UsageAccounts {
                 None => &mut self.0.entry(user.to_owned()).or_default().holdings,
             };
             total.gpus += held.gpus;
+            total.gpu_mask |= held.gpu_mask;
             total.cpus = total.cpus.saturating_add(held.cpus);
             total.memory_mib = total.memory_mib.saturating_add(held.memory_mib);
             total.has_job_slot |= held.has_job_slot;
@@ -80,7 +84,8 @@ impl UsageAccounts {
         self.0.iter().map(|(user, account)| (user.as_str(), account.current_share + account.past_share))
     }
 
-    pub fn gpu_count_held_by(&self, user: &str) -> u32 {
-        self.0.get(user).map_or(0, |account| account.holdings.gpus)
+    /// The mask of the GPUs on which `user` has anything.
+    pub fn gpus_held_by(&self, user: &str) -> u32 {
+        self.0.get(user).map_or(0, |account| account.holdings.gpu_mask)
     }
 }

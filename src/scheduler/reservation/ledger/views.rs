@@ -5,9 +5,10 @@
 //! contain the bit of the job slot, which is not a GPU; `& ALL_GPUS_MASK` removes it.
 
 use super::ReservationLedger;
-use super::grant::ReservationOwner;
+use super::grant::{Grant, ReservationOwner};
 use super::plan::Pool;
 use super::request::{ALL_GPUS_MASK, Demand};
+use crate::facts::GpuReservation;
 use crate::model::Timestamp;
 use crate::model::job::{HostedJob, Resources};
 
@@ -40,12 +41,26 @@ pub struct RunningJob<'a> {
 }
 
 impl ReservationLedger {
-    /// The GPUs, start time and shared user name of each reservation of GPUs.
-    pub fn reservations(&self) -> impl Iterator<Item = (u32, Timestamp, Option<&str>)> {
+    /// Each reservation of GPUs, as this host publishes it.
+    pub fn reservations(&self) -> impl Iterator<Item = GpuReservation> {
         self.grants.iter().filter(|grant| grant.gpu_mask() != 0).map(|grant| {
             let holder = if self.shares_user_names { grant.holder.as_ref() } else { None };
-            (grant.gpu_mask(), grant.granted_at, holder.and_then(|holder| holder.owner.name.as_deref()))
+            GpuReservation {
+                gpus: grant.gpu_mask(),
+                user: holder.and_then(|holder| holder.owner.name.clone()),
+                since: grant.granted_at,
+                share_left_mib: grant.is_gpu_share().then(|| self.plan.free_rooms.left_mib(grant.gpu_mask())),
+            }
         })
+    }
+
+    /// The GPUs on which a job of any user but `uid` has a reservation, in any network on the machine.
+    #[must_use]
+    pub fn gpus_held_by_others(&self, uid: u32) -> u32 {
+        let grants = self.grants.iter().filter(|grant| grant.holder.is_some() && !grant.is_held_by(uid));
+        let other_network_jobs = self.measured.other_network_locks.jobs.iter().filter(|(owner, _)| *owner != uid);
+        let masks = grants.map(Grant::gpu_mask).chain(other_network_jobs.map(|(_, gpu_mask)| *gpu_mask));
+        masks.fold(0, |all, gpu_mask| all | gpu_mask)
     }
 
     /// The GPUs that this network or another one on the machine has reserved.
@@ -63,7 +78,10 @@ impl ReservationLedger {
                 owner: &holder.owner,
                 submitter: grant.claimant.as_deref(),
                 gpu_mask: grant.gpu_mask(),
-                resources: sum([(grant.devices, grant.cpus, grant.memory_mib)].into_iter()),
+                resources: Resources {
+                    gpu_share_mib: grant.gpu_share_mib,
+                    ..sum([(grant.devices, grant.cpus, grant.memory_mib)].into_iter())
+                },
                 started_at: grant.granted_at,
                 gpu_idle_seconds: grant.gpu_idle_seconds(self.measured.gpus_sampled_at),
             })
@@ -132,11 +150,14 @@ impl ReservationLedger {
     }
 }
 
-/// Adds up device masks, CPUs and memory.
+/// Adds up device masks, CPUs and memory. A GPU that is in several masks counts once.
 fn sum(parts: impl Iterator<Item = (u32, u32, u32)>) -> Resources {
-    parts.fold(Resources::default(), |total, (devices, cpus, memory_mib)| Resources {
-        gpus: total.gpus.saturating_add((devices & ALL_GPUS_MASK).count_ones() as u8),
-        cpus: total.cpus.saturating_add(u16::try_from(cpus).unwrap_or(u16::MAX)),
-        memory_mib: total.memory_mib.saturating_add(memory_mib),
-    })
+    let mut gpu_mask = 0;
+    let mut total = Resources::default();
+    for (devices, cpus, memory_mib) in parts {
+        gpu_mask |= devices & ALL_GPUS_MASK;
+        total.cpus = total.cpus.saturating_add(u16::try_from(cpus).unwrap_or(u16::MAX));
+        total.memory_mib = total.memory_mib.saturating_add(memory_mib);
+    }
+    Resources { gpus: gpu_mask.count_ones() as u8, ..total }
 }

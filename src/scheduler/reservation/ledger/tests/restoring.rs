@@ -10,7 +10,7 @@ fn cpu_and_memory_reservations_are_restored_after_restart() {
     assert_eq!(cpu_job("bob", 2, 1).ask(&mut ledger, 0).0, NotNow(RETRY_SOON_BIT));
     let running = cpu_job("ada", 1, 3).with(|details| details.memory_mib = 1_000);
     assert_eq!(running.hold(&mut ledger, 1, Claim::JOB_SLOT, 600), held(0));
-    assert_eq!(ledger.reserved_resources(), Resources { gpus: 0, cpus: 3, memory_mib: 1_000 });
+    assert_eq!(ledger.reserved_resources(), Resources { gpus: 0, cpus: 3, memory_mib: 1_000, gpu_share_mib: 0 });
     assert!(cpu_job("bob", 2, 1).start(&mut ledger, 5) && !cpu_job("bob", 3, 1).start(&mut ledger, 5));
 }
 
@@ -72,7 +72,8 @@ fn restored_amounts_must_fit_the_host() {
         let restored = cpu_job("ada", 1, cpus).with(|details| details.memory_mib = memory_mib);
         assert_eq!(restored.hold(&mut ledger, 0, Claim::JOB_SLOT, 600), held(0));
 
-        let expected = if fits { Resources { gpus: 0, cpus, memory_mib } } else { Resources::default() };
+        let expected =
+            if fits { Resources { gpus: 0, cpus, memory_mib, gpu_share_mib: 0 } } else { Resources::default() };
         assert_eq!(ledger.reserved_resources(), expected);
     }
 }
