@@ -67,7 +67,7 @@ complete -c autoMPIgen -l mem-delta -d 'Treat memory sizes that differ by at mos
 complete -c autoMPIgen -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
 complete -c autoMPIgen -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
 complete -c autoMPIgen -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
-complete -c autoMPIgen -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
+complete -c autoMPIgen -l gpu -d 'Require free GPUs: 2, 24G, 2x24G, a100:2 or share:8G' -r -f -a "(__peermon_output query --words gpu)"
 complete -c autoMPIgen -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c autoMPIgen -l cores -d 'Require at least N cores' -r -f
 complete -c autoMPIgen -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f

@@ -162,7 +162,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand query" -l mem-delta -d '
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G, a100:2 or share:8G' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -300,7 +300,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l mem-delta -d 'Tr
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G, a100:2 or share:8G' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -381,7 +381,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand run" -l min -d 'Fail if 
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l seed -d 'Seed the random tie-breaking to make the order reproducible' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand run" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G, a100:2 or share:8G' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s t -l terminal -d 'Allocate a terminal; without COMMAND, run your shell'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l detach -d 'Print the job\'s id and return; the job survives logout'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l mpi -d 'Start COMMAND only on the first host, and give its mpirun one slot for each reserved GPU or CPU of every host'
@@ -476,7 +476,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand workers" -l mem-delta -d
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
-complete -c peermon -n "__fish_peermon_using_subcommand workers" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G, a100:2 or share:8G' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -517,7 +517,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_s
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G, a100:2 or share:8G' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -565,7 +565,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_s
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G, a100:2 or share:8G' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -593,7 +593,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_s
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G, a100:2 or share:8G' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -619,7 +619,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_s
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G, a100:2 or share:8G' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -646,7 +646,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand connect" -l mem-delta -d
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
-complete -c peermon -n "__fish_peermon_using_subcommand connect" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G, a100:2 or share:8G' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -688,7 +688,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l mem-delta -d 
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G, a100:2 or share:8G' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
@@ -735,7 +735,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l mem-delta
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(__peermon_output query --words where)"
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(__peermon_output query --words pool)"
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G, a100:2 or share:8G' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l cores -d 'Require at least N cores' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f

@@ -53,7 +53,7 @@ pub struct ChooseArgs {
     /// Use only hosts in this pool from peermon.toml
     #[arg(long, value_name = "NAME")]
     pub pool: Option<String>,
-    /// Require free GPUs: 2, 24G, 2x24G or a100:2
+    /// Require free GPUs: 2, 24G, 2x24G, a100:2 or share:8G
     #[arg(long, value_name = "[Nx]KIND")]
     pub gpu: Option<GpuRequest>,
     /// Require SIZE of available memory, such as 32G

@@ -34,14 +34,6 @@ pub(crate) const STATE_DIR: &str = "state";
 /// Set to the demo's directory in a login to a simulated host. Because of its prefix, `run` does not pass it on.
 pub(crate) const LOGIN_MARKER_VAR: &str = "PEERMON_JOB_DEMO";
 
-/// Hide this machine's real GPUs. An empty Intel mask would select all devices, so it names one that does not exist.
-pub(crate) const HIDDEN_GPU_VARS: [(&str, &str); 4] = [
-    ("CUDA_VISIBLE_DEVICES", ""),
-    ("ROCR_VISIBLE_DEVICES", ""),
-    ("HIP_VISIBLE_DEVICES", ""),
-    ("ZE_AFFINITY_MASK", "99"),
-];
-
 /// The hint if no daemon answers and [`is_unusable`] holds.
 pub(crate) const ENDED_HINT: &str = "the demo has ended, or another user started it; to use your real hosts and jobs, unset PEERMON_SOCKET or omit --socket";
 

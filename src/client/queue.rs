@@ -81,14 +81,6 @@ impl Client {
         }
     }
 
-    /// The reserved GPUs of the daemon's host.
-    pub(crate) fn reserved_gpu_mask(&mut self) -> Result<u32, ClientError> {
-        match self.send_queue_request(QueueRequest::ReservedGpus)? {
-            Reply::Queue(QueueReply::ReservedGpus(gpu_mask)) => Ok(gpu_mask),
-            other => Err(self.unexpected_reply(other)),
-        }
-    }
-
     fn send_queue_request(&mut self, request: QueueRequest) -> Result<Reply, ClientError> {
         self.exchange(&Request::Queue(request))
     }

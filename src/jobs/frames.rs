@@ -75,9 +75,9 @@ pub(crate) struct JobSpec {
     pub process: Option<ProcessSettings>,
     #[serde(default)]
     pub terminal: Option<TerminalSpec>,
-    /// The daemon to ask for the reserved GPUs, which are then hidden from the job.
-    #[serde(default)]
-    pub hide_reserved_gpus: Option<DaemonLocator>,
+    /// The daemon to ask for the host's GPUs, which are then hidden from the job. 3.1.0 hides only the reserved ones.
+    #[serde(rename = "hide_reserved_gpus")]
+    pub hide_gpus: Option<DaemonLocator>,
     /// The reservation of a job without GPUs. One field would do for both tickets, but released versions send two.
     #[serde(default)]
     pub ticket_without_gpus: Option<ReservationTicket>,

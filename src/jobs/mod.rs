@@ -21,6 +21,7 @@ mod log;
 pub mod lookup;
 pub mod mpi;
 mod named_files;
+mod own_variables;
 mod paths;
 mod process_settings;
 pub(crate) mod program_files;

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::records::{EndRecord, ResourceUsage};
+use crate::cli::render::units::format_mib;
 use crate::model::job::JobState;
 
 pub(crate) const CONTAINER_WARNING: &str = "a container's client had to be killed, so the container may still be running; \
@@ -34,6 +35,31 @@ impl Intervention {
     }
 }
 
+/// Why the host has killed a job's processes on a GPU.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum GpuOffence {
+    ExceededShare { used_mib: u32, limit_mib: u32 },
+    OtherUsersGpu,
+}
+
+impl GpuOffence {
+    /// The cause, and what to change.
+    pub fn explain(self) -> String {
+        match self {
+            Self::ExceededShare { used_mib, limit_mib } => format!(
+                "the job used {} of GPU memory, more than its share of {}; ask for a larger share",
+                format_mib(used_mib),
+                format_mib(limit_mib)
+            ),
+            Self::OtherUsersGpu => {
+                "the job used a GPU that another user has reserved; ask for GPUs with --gpu, and do \
+                not set CUDA_VISIBLE_DEVICES or a similar variable yourself"
+                    .to_owned()
+            }
+        }
+    }
+}
+
 /// A job's usage, and what its host has done to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct JobReport {
@@ -49,6 +75,8 @@ pub(crate) struct JobReport {
     /// Whether the job was cancelled on this host, which the coordinator of several hosts cannot see otherwise.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_cancelled: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gpu_offence: Option<GpuOffence>,
 }
 
 impl JobReport {
@@ -60,6 +88,7 @@ impl JobReport {
             is_host_out_of_memory: self.is_host_out_of_memory || other.is_host_out_of_memory,
             may_leave_container: self.may_leave_container || other.may_leave_container,
             is_cancelled: self.is_cancelled || other.is_cancelled,
+            gpu_offence: self.gpu_offence.or(other.gpu_offence),
         }
     }
 
@@ -70,6 +99,9 @@ impl JobReport {
         }
         if self.is_cancelled || self.intervention == Some(Intervention::Administrator) {
             end.state = JobState::Cancelled;
+        }
+        if let Some(offence) = self.gpu_offence {
+            prepend_message(end, &offence.explain());
         }
         if let Some(intervention) = self.intervention {
             prepend_message(end, &intervention.explain(self.is_host_out_of_memory));
@@ -95,13 +127,14 @@ mod tests {
 
     #[test]
     fn report_is_compatible_with_plain_usage() {
-        let usage = ResourceUsage { cpu_millis: 7, peak_memory_bytes: 1 << 40, peak_total_memory_bytes: None };
+        let usage = ResourceUsage { cpu_millis: 7, peak_memory_bytes: 1 << 40, ..ResourceUsage::default() };
         let report = JobReport {
             usage,
             intervention: Some(Intervention::OomKill),
             is_host_out_of_memory: true,
             may_leave_container: true,
             is_cancelled: true,
+            gpu_offence: Some(GpuOffence::ExceededShare { used_mib: 2, limit_mib: 1 }),
         };
 
         assert_eq!(transmit::<ResourceUsage>(&report), usage);
@@ -112,7 +145,8 @@ mod tests {
                 intervention: None,
                 is_host_out_of_memory: false,
                 may_leave_container: false,
-                is_cancelled: false
+                is_cancelled: false,
+                gpu_offence: None,
             }
         );
     }

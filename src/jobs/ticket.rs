@@ -51,7 +51,14 @@ impl ReservationTicket {
 
     /// The same job under a new request number, without its GPUs.
     pub(super) fn without_gpus(&self) -> Self {
-        Self { request: entropy::random_u64(), acceptable_gpus: 0, count: 0, devices: 0, ..self.clone() }
+        let ticket = self.clone().with_whole_gpus();
+        Self { request: entropy::random_u64(), acceptable_gpus: 0, count: 0, devices: 0, ..ticket }
+    }
+
+    /// The same reservation, if the host has granted a whole GPU in place of a share.
+    pub(super) fn with_whole_gpus(mut self) -> Self {
+        self.job.resources = self.job.resources.with_whole_gpus();
+        self
     }
 
     /// The same job under a new request number, with nothing reserved.
@@ -61,6 +68,10 @@ impl ReservationTicket {
 
     pub fn has_gpus(&self) -> bool {
         self.devices != 0
+    }
+
+    pub fn is_gpu_share(&self) -> bool {
+        self.job.resources.gpu_share_mib > 0
     }
 
     pub fn job_id(&self) -> JobId {

@@ -31,6 +31,15 @@ pub(crate) const GPU_SELECTOR_VARS: [&str; 7] = [
 /// but only to choose among the GPUs that `ROCR_VISIBLE_DEVICES` allows.
 pub(crate) const VENDOR_SELECTOR_VARS: [&str; 3] = ["ROCR_VISIBLE_DEVICES", "ZE_AFFINITY_MASK", "CUDA_VISIBLE_DEVICES"];
 
+/// The values that hide all GPUs of a vendor. An empty Intel mask would select every device, so it names one that does
+/// not exist.
+const HIDING_VARS: [(GpuVendor, &str, &str); 4] = [
+    (GpuVendor::Nvidia, "CUDA_VISIBLE_DEVICES", ""),
+    (GpuVendor::Amd, "ROCR_VISIBLE_DEVICES", ""),
+    (GpuVendor::Amd, "HIP_VISIBLE_DEVICES", ""),
+    (GpuVendor::Intel, "ZE_AFFINITY_MASK", "99"),
+];
+
 /// A variable with such a prefix is set in a container, even with `--cleanenv`.
 pub(crate) const CONTAINER_VAR_PREFIXES: [&str; 2] = ["APPTAINERENV_", "SINGULARITYENV_"];
 
@@ -56,6 +65,8 @@ pub(crate) struct SelectedGpus {
     indices: Vec<usize>,
     vendor: GpuVendor,
     model: String,
+    /// The size of the first.
+    pub memory_total_bytes: Option<u64>,
     /// Their keys for [`FIND_UUIDS_SCRIPT`], if they are selected by UUID.
     uuid_lookup_keys: Option<Vec<String>>,
 }
@@ -97,6 +108,7 @@ impl SelectedGpus {
             indices: same_vendor_gpus().filter(is_granted).map(|gpu| gpu.index).collect(),
             vendor: first.vendor,
             model: first.model.clone(),
+            memory_total_bytes: first.memory_total_bytes,
             uuid_lookup_keys: should_select_by_uuid.then(|| same_vendor_gpus().filter(is_granted).map(key).collect()),
         })
     }
@@ -145,7 +157,7 @@ impl SelectedGpus {
     pub fn environment(&self) -> io::Result<Vec<(&'static str, String)>> {
         if env::var_os(demo::LOGIN_MARKER_VAR).is_some() {
             // The numbers of simulated GPUs would select real ones.
-            let mut variables = demo::HIDDEN_GPU_VARS.map(|(name, value)| (name, value.to_owned())).to_vec();
+            let mut variables = env_to_hide_gpus(None);
             variables.push(("PEERMON_GPUS", self.comma_separated_indices()));
             return Ok(variables);
         }
@@ -197,41 +209,13 @@ pub(crate) fn is_gpu_selector(name: &OsStr) -> bool {
     GPU_SELECTOR_VARS.contains(&unprefixed.unwrap_or(name))
 }
 
-/// The variables that hide the reserved GPUs of this host from a job, and whether any GPU remains visible.
-/// `reserved_mask` overrides the reservations in `local_host`, which are older.
-pub(crate) fn env_to_hide_reserved_gpus(
-    local_host: &HostView,
-    reserved_mask: u32,
-) -> io::Result<(Vec<(&'static str, String)>, bool)> {
-    let mut slots = Gpus::from_host_including_unusable(local_host).map(|gpus| gpus.list).unwrap_or_default();
-    for gpu in &mut slots {
-        gpu.reserved = reserved_mask & (1 << gpu.slot) != 0;
-    }
-
-    let is_visible = |gpu: &Gpu| !gpu.reserved && gpu.unusable.is_none();
-    let mut variables = Vec::new();
-    for vendor in GpuVendor::ALL {
-        let same_vendor_gpus = || slots.iter().filter(|gpu| gpu.vendor == vendor);
-        if !same_vendor_gpus().any(|gpu| gpu.reserved) {
-            continue;
-        }
-
-        let visible_mask = same_vendor_gpus().filter(|gpu| is_visible(gpu)).map(|gpu| 1 << gpu.slot).sum();
-        match (SelectedGpus::from_gpu_mask(&slots, visible_mask, false), vendor) {
-            (Some(devices), _) => variables.extend(devices.environment()?),
-            (None, GpuVendor::Nvidia) => variables.push(("CUDA_VISIBLE_DEVICES", String::new())),
-            (None, GpuVendor::Amd) => {
-                variables.extend(["ROCR_VISIBLE_DEVICES", "HIP_VISIBLE_DEVICES"].map(|name| (name, String::new())));
-            }
-            // An empty mask would select every device, so this names one that does not exist.
-            (None, GpuVendor::Intel) => variables.push(("ZE_AFFINITY_MASK", slots.len().to_string())),
-        }
-    }
-
-    // `PEERMON_GPUS` lists a job's own reserved GPUs, and this job has none.
-    variables.retain(|(name, _)| *name != "PEERMON_GPUS");
-    let has_visible_gpu = variables.is_empty() || slots.iter().any(is_visible);
-    Ok((variables, has_visible_gpu))
+/// The variables that hide all GPUs of `host` from a job. If its GPUs are unknown, those of every vendor are hidden.
+pub(crate) fn env_to_hide_gpus(host: Option<&HostView>) -> Vec<(&'static str, String)> {
+    let gpus = host.and_then(Gpus::from_host_including_unusable);
+    let may_have =
+        |vendor: GpuVendor| gpus.as_ref().is_none_or(|gpus| gpus.list.iter().any(|gpu| gpu.vendor == vendor));
+    let hiding_variables = HIDING_VARS.into_iter().filter(|(vendor, ..)| may_have(*vendor));
+    hiding_variables.map(|(_, name, value)| (name, value.to_owned())).collect()
 }
 
 impl fmt::Display for SelectedGpus {

@@ -49,6 +49,7 @@ pub fn format_details(row: JobRow<'_>, story: Vec<(&str, String)>, format_time: 
         ("CPU TIME", details.cpu_millis.map(format_cpu_time)),
         ("MEMORY", row.total_memory_bytes.map(format_total)),
         ("PEAK MEMORY", peak_memory),
+        ("PEAK GPU MEMORY", row.peak_gpu_memory_bytes.map(units::format_bytes)),
         ("LOG", is_detached.then_some(details.log)),
     ];
 

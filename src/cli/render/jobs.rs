@@ -108,6 +108,8 @@ pub struct JobRow<'a> {
     pub total_memory_bytes: Option<u64>,
     /// The highest such total.
     pub peak_total_memory_bytes: Option<u64>,
+    /// The most memory that it was seen to use on any one GPU.
+    pub peak_gpu_memory_bytes: Option<u64>,
     /// The domain to omit from the names of its hosts.
     pub domain: CommonDomain<'a>,
 }
@@ -121,6 +123,7 @@ impl<'a> From<&'a JobSummary> for JobRow<'a> {
             available_memory_mib: None,
             total_memory_bytes: None,
             peak_total_memory_bytes: None,
+            peak_gpu_memory_bytes: None,
             domain: CommonDomain::default(),
         }
     }
@@ -165,11 +168,12 @@ impl JobRow<'_> {
             return Some(note.to_owned());
         }
 
-        let Resources { gpus, cpus, memory_mib, .. } = self.summary.resources;
+        let Resources { gpus, cpus, memory_mib, gpu_share_mib } = self.summary.resources;
         // A figure that covers the request explains nothing: hosts also count memory that they have just promised.
         let available_memory = self.available_memory_mib.and_then(|mib| units::format_mib_below(mib, memory_mib));
         Some(match (self.summary.reason?, available_memory) {
             (reason @ WaitReason::Memory, Some(available)) => format!("{reason} (at most {available} available)"),
+            (WaitReason::Gpus, _) if gpu_share_mib > 0 => "no room on a GPU".to_owned(),
             (reason @ WaitReason::Gpus, _) => self.format_shortage(reason, gpus.into(), "GPU"),
             (reason @ WaitReason::Cpus, _) => self.format_shortage(reason, cpus, "CPU"),
             (reason, _) => reason.to_string(),
@@ -241,12 +245,16 @@ pub(super) fn format_duration(seconds: u32) -> String {
     }
 }
 
-/// `2 GPUs, 8 CPUs, 16.0 GiB`, or `-` for nothing.
-pub(crate) fn format_resources(Resources { gpus, cpus, memory_mib, .. }: Resources) -> String {
+/// `2 GPUs, 8 CPUs, 16.0 GiB` or `8.0 GiB of a GPU`, or `-` for nothing.
+pub(crate) fn format_resources(Resources { gpus, cpus, memory_mib, gpu_share_mib }: Resources) -> String {
     let count =
         |count: u16, noun: &str| (count > 0).then(|| format!("{count} {noun}{}", if count == 1 { "" } else { "s" }));
-    let parts =
-        [count(gpus.into(), "GPU"), count(cpus, "CPU"), (memory_mib > 0).then(|| units::format_mib(memory_mib))];
+    let share = (gpu_share_mib > 0).then(|| format!("{} of a GPU", units::format_mib(gpu_share_mib)));
+    let parts = [
+        share.or(count(gpus.into(), "GPU")),
+        count(cpus, "CPU"),
+        (memory_mib > 0).then(|| units::format_mib(memory_mib)),
+    ];
     let parts: Vec<String> = parts.into_iter().flatten().collect();
     if parts.is_empty() { "-".to_owned() } else { parts.join(", ") }
 }
@@ -342,11 +350,13 @@ pub struct UserTotals<'a> {
     user: Option<&'a str>,
     running: u64,
     waiting: u64,
-    /// The GPUs of the running jobs.
+    /// The whole GPUs of the running jobs.
     gpus: u64,
+    /// The sum of their shares of GPUs.
+    gpu_share_bytes: u64,
     cpus: u64,
     memory_bytes: u64,
-    /// The GPUs that the waiting jobs ask for.
+    /// The whole GPUs that the waiting jobs ask for.
     gpus_waiting: u64,
 }
 
@@ -356,12 +366,14 @@ pub fn totals_by_user<'a>(rows: &[JobRow<'a>]) -> Vec<UserTotals<'a>> {
     let mut totals_per_user: BTreeMap<Option<&str>, UserTotals<'a>> = BTreeMap::new();
     for job in rows.iter().map(|row| row.summary) {
         let user = job.user.as_deref();
-        let Resources { gpus, cpus, memory_mib, .. } = job.resources;
+        let Resources { gpus, cpus, memory_mib, gpu_share_mib } = job.resources;
+        let gpus = if gpu_share_mib > 0 { 0 } else { gpus };
         let totals = totals_per_user.entry(user).or_insert_with(|| UserTotals { user, ..UserTotals::default() });
         let hosts = u64::from(job.host_count.max(1));
         if job.state == JobState::Running {
             totals.running += 1;
             totals.gpus += hosts * u64::from(gpus);
+            totals.gpu_share_bytes += u64::from(gpu_share_mib) << 20;
             totals.cpus += hosts * u64::from(cpus);
             totals.memory_bytes =
                 totals.memory_bytes.saturating_add((u64::from(memory_mib) << 20).saturating_mul(hosts));
@@ -372,7 +384,9 @@ pub fn totals_by_user<'a>(rows: &[JobRow<'a>]) -> Vec<UserTotals<'a>> {
     }
 
     let mut totals: Vec<UserTotals<'a>> = totals_per_user.into_values().collect();
-    totals.sort_by_key(|totals| (totals.user.is_none(), Reverse((totals.gpus, totals.cpus, totals.running))));
+    totals.sort_by_key(|totals| {
+        (totals.user.is_none(), Reverse((totals.gpus, totals.gpu_share_bytes, totals.cpus, totals.running)))
+    });
     totals
 }
 
@@ -380,20 +394,22 @@ pub fn totals_by_user<'a>(rows: &[JobRow<'a>]) -> Vec<UserTotals<'a>> {
 #[must_use]
 pub fn format_totals(totals: &[UserTotals<'_>], style: ColourStyle) -> String {
     let format_nonzero = |amount: u64| if amount == 0 { String::new() } else { amount.to_string() };
+    let format_size = |bytes: u64| if bytes == 0 { String::new() } else { units::format_bytes(bytes) };
     let cells = |totals: &UserTotals<'_>| {
         [
             escape_to_one_line(totals.user.unwrap_or(HIDDEN_USER)),
             totals.running.to_string(),
             format_nonzero(totals.gpus),
+            format_size(totals.gpu_share_bytes),
             format_nonzero(totals.cpus),
-            if totals.memory_bytes == 0 { String::new() } else { units::format_bytes(totals.memory_bytes) },
+            format_size(totals.memory_bytes),
             totals.waiting.to_string(),
             format_nonzero(totals.gpus_waiting),
         ]
         .map(Cell::from)
     };
 
-    let headings = ["USER", "RUNNING", "GPUS", "CPUS", "MEMORY", "WAITING", "GPUS REQUESTED"];
+    let headings = ["USER", "RUNNING", "GPUS", "GPU SHARES", "CPUS", "MEMORY", "WAITING", "GPUS REQUESTED"];
     let alignment = |heading: &str| if heading == "USER" { Alignment::Left } else { Alignment::Right };
     format_nonempty_columns(headings, totals.iter().map(cells).collect(), alignment, style)
 }
@@ -431,6 +447,7 @@ pub struct JobJson<'a> {
     origin: Option<&'a HostName>,
     host_count: u16,
     gpus: u8,
+    gpu_share_bytes: Option<u64>,
     cpus: u16,
     memory_bytes: u64,
     age_seconds: u32,
@@ -449,6 +466,7 @@ pub struct JobJson<'a> {
     peak_memory_bytes: Option<u64>,
     total_memory_bytes: Option<u64>,
     peak_total_memory_bytes: Option<u64>,
+    peak_gpu_memory_bytes: Option<u64>,
     rerun_of: Option<JobId>,
     rerun_as: Option<JobId>,
     attempt: Option<u32>,
@@ -470,6 +488,7 @@ impl<'a> From<&JobRow<'a>> for JobJson<'a> {
             origin: job.origin.as_ref(),
             host_count: job.host_count,
             gpus: job.resources.gpus,
+            gpu_share_bytes: Some(u64::from(job.resources.gpu_share_mib) << 20).filter(|bytes| *bytes > 0),
             cpus: job.resources.cpus,
             memory_bytes: u64::from(job.resources.memory_mib) << 20,
             age_seconds: job.age_seconds,
@@ -488,6 +507,7 @@ impl<'a> From<&JobRow<'a>> for JobJson<'a> {
             peak_memory_bytes: record.and_then(|record| record.peak_memory_bytes),
             total_memory_bytes: row.total_memory_bytes,
             peak_total_memory_bytes: row.peak_total_memory_bytes,
+            peak_gpu_memory_bytes: row.peak_gpu_memory_bytes,
             rerun_of: record.and_then(|record| record.rerun_of),
             rerun_as: record.and_then(|record| record.rerun_as),
             attempt: record.map(|record| record.attempt),

@@ -14,7 +14,7 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 
 use super::fleet::{daemon_socket, host_name, loopback_address};
 use crate::cli::console::Console;
-use crate::cli::demo::{HIDDEN_GPU_VARS, LOGIN_MARKER_VAR, SSH_PROGRAM, STATE_DIR};
+use crate::cli::demo::{LOGIN_MARKER_VAR, SSH_PROGRAM, STATE_DIR};
 use crate::config::values::DaemonCount;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::os::process::background;
@@ -110,7 +110,7 @@ fn shell_command(dir: &Path, index: usize, words: &[OsString]) -> Command {
         .env_clear()
         .env("SHELL", "/bin/sh")
         .envs(LOGIN_VARS.into_iter().filter_map(|name| Some((name, env::var_os(name)?))))
-        .envs(HIDDEN_GPU_VARS)
+        .envs(crate::launch::gpu_env::env_to_hide_gpus(None))
         .env("PATH", path)
         .env("PEERMON_SOCKET", daemon_socket(dir, index))
         .env("XDG_STATE_HOME", dir.join(STATE_DIR))

@@ -43,12 +43,14 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
         hosts.sort_by(|a, b| natural_order(a.name.as_str(), b.name.as_str()));
     }
 
+    let share_bytes = u64::from(choose.gpu.as_ref().map_or(0, |request| request.resources().gpu_share_mib)) << 20;
+    let has_room_for_share = |row: &GpuRow| share_bytes > 0 && row.share_left_bytes >= Some(share_bytes);
     let mut rows: Vec<GpuRow> = Vec::new();
     for host in &hosts {
         let mut host_rows = gpus::rows_for_matching_gpus(host, |gpu| {
             choose.gpu.as_ref().is_none_or(|request| request.matches_hardware(gpu) == Some(true))
         });
-        host_rows.retain(|row| !args.free || row.state == GpuState::Free);
+        host_rows.retain(|row| !args.free || row.state == GpuState::Free || has_room_for_share(row));
         // Skip a host that has fewer matching GPUs than `--gpu` asks for. With `--free`, only free GPUs count.
         if host_rows.len() >= choose.gpu.as_ref().map_or(1, |request| request.count) {
             rows.extend(host_rows);

@@ -155,6 +155,10 @@ impl Listing {
                     Some(end) => end.usage.and_then(|usage| usage.peak_total_memory_bytes),
                     None => memory.map(|memory| memory.peak_bytes),
                 },
+                peak_gpu_memory_bytes: match job.end() {
+                    Some(end) => end.usage.and_then(|usage| usage.peak_gpu_memory_bytes),
+                    None => memory.and_then(|memory| memory.peak_gpu_bytes),
+                },
                 domain,
             });
         }

@@ -39,7 +39,7 @@ use crate::model::parse::duration;
 use crate::os::process::context::ProcessContext;
 use crate::scheduler::dispatch::start_policy::StartMode;
 use args::RunArgs;
-use prepare::{exit_timeout_after_signal, prepare_run};
+use prepare::{advise_on_gpus, exit_timeout_after_signal, prepare_run};
 use script::Script;
 
 /// Runs the job and exits with its status. Returns only if peermon itself fails.
@@ -63,9 +63,7 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     if let Some(script) = script.filter(|script| script.has_harmful_crlf) {
         plan.warn_once(format_args!("{} has CRLF line ends; convert it with dos2unix", script.name()));
     }
-    if let Some(warning) = plan.context.dropped_selector_warning() {
-        plan.warn_once(warning);
-    }
+    advise_on_gpus(&plan);
 
     if args.detach {
         input::reject_if_given(&to_strings(&args.job.command))?;

@@ -16,6 +16,8 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::config::export::Export;
 use crate::config::values::{Count, MemorySize, TimeLimit, WaitTime};
+use crate::facts::{GpuRequest, Gpus};
+use crate::jobs::caller::advice;
 use crate::jobs::caller::environment::{self, CallerEnvironment};
 use crate::jobs::caller::plan::JobPlan;
 use crate::jobs::caller::status::io_error_mapper;
@@ -32,6 +34,7 @@ use crate::launch::ssh::config_cache::ConfigCache;
 use crate::launch::ssh::known_names::KnownNames;
 use crate::launch::ssh::options::SshOptions;
 use crate::launch::ssh::reuse::ConnectionReuse;
+use crate::model::HostView;
 use crate::model::job::{JobId, JobRequest, Resources};
 use crate::model::parse::size;
 use crate::os::entropy;
@@ -96,9 +99,6 @@ fn plan_mpi_job(plan: &mut JobPlan) {
     let slots = if gpus > 0 { gpus.into() } else { (cpus / threads).max(1) };
     plan.context.set_threads_per_rank((cpus / slots).max(1));
     plan.spec.mpi = Some(MpiLayout { slots, hosts: Vec::new(), stops_in_steps: true });
-
-    // An MPI job has a shape of its own, because it cannot use hosts with an older peermon.
-    plan.request.shape = !plan.request.shape;
 }
 
 /// Call this first, because it may execute the program again to hide the values of `--env`.
@@ -119,6 +119,10 @@ pub(crate) fn prepare_job<'a>(
         ));
     }
     reject_ranking_flag_value(args)?;
+    if matches!(launch_mode, JobLaunchMode::Ranks(2..)) && args.choose.gpu.as_ref().is_some_and(GpuRequest::is_share) {
+        let message = "a job on several hosts cannot have a share of a GPU";
+        return Err(Failure::new(Exit::Usage, message, "ask for whole GPUs, as in --gpu 1, or omit -n"));
+    }
 
     let context = CallerEnvironment::capture(&args.env, matches!(launch_mode, JobLaunchMode::Ranks(_)))?;
     let directory =
@@ -143,7 +147,7 @@ pub(crate) fn prepare_job<'a>(
         version: frames::PROTOCOL_VERSION,
         process: None,
         terminal: None,
-        hide_reserved_gpus: None,
+        hide_gpus: None,
         detachment: None,
         ticket_without_gpus: None,
         sweep: None,
@@ -196,6 +200,24 @@ pub(crate) fn prepare_job<'a>(
     Ok((plan, Launcher::new(query, login, options, console)))
 }
 
+/// Warns of a selector of GPUs that the job will not get. Also tells a terminal, now and then, that a job without
+/// `--gpu` sees none of the lab's GPUs.
+pub(crate) fn advise_on_gpus(plan: &JobPlan) {
+    if let Some(warning) = plan.context.dropped_selector_warning() {
+        plan.warn_once(warning);
+    }
+
+    let sees_no_gpu = plan.request.resources.gpus == 0 && !plan.context.selects_gpus();
+    let has_gpus = |host: &HostView| Gpus::from_host(host).is_some_and(|gpus| !gpus.list.is_empty());
+    if sees_no_gpu
+        && plan.console.is_stderr_terminal()
+        && advice::is_due("no GPU", plan.request.id)
+        && plan.query.fetch_host_table().is_ok_and(|reply| reply.table.hosts.iter().any(has_gpus))
+    {
+        plan.console.info("this job sees no GPU; --gpu 1 asks for one");
+    }
+}
+
 /// The last answers of the name service, on which jobs rely during an outage.
 pub(crate) fn open_known_names(query: &HostQuery) -> Option<KnownNames> {
     // The demo's hosts are unknown to the name service.
@@ -213,12 +235,8 @@ fn raise_open_files_limit() {
 }
 
 fn build_request(args: &JobArgs, launch_mode: JobLaunchMode, query: &HostQuery) -> JobRequest {
-    let resources = Resources {
-        gpus: args.choose.gpu.as_ref().map_or(0, |request| u8::try_from(request.count).unwrap_or(u8::MAX)),
-        cpus: args.cpus.unwrap_or(0),
-        memory_mib: args.memory.unwrap_or(0),
-        gpu_share_mib: 0,
-    };
+    let gpus = args.choose.gpu.as_ref().map_or_default(GpuRequest::resources);
+    let resources = Resources { cpus: args.cpus.unwrap_or(0), memory_mib: args.memory.unwrap_or(0), ..gpus };
     let hosts = match launch_mode {
         JobLaunchMode::Ranks(count) => u16::try_from(count).unwrap_or(u16::MAX),
         JobLaunchMode::Single | JobLaunchMode::Workers => 1,

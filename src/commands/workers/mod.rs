@@ -4,7 +4,7 @@ pub mod args;
 
 use std::process;
 
-use super::run::prepare::{JobLaunchMode, exit_timeout_after_signal, prepare_job};
+use super::run::prepare::{JobLaunchMode, advise_on_gpus, exit_timeout_after_signal, prepare_job};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::jobs::caller::signals::SignalRelay;
@@ -36,9 +36,7 @@ fn run_pool(args: &WorkersArgs, console: &'static Console) -> Result<i32, Failur
 
     let (mut plan, launcher) = prepare_job(&job, lost_after, JobLaunchMode::Workers, Work::Job, console)?;
     super::run::ssh_checks::check_options(launcher.login(), &[])?;
-    if let Some(warning) = plan.context.dropped_selector_warning() {
-        console.warn(warning);
-    }
+    advise_on_gpus(&plan);
 
     plan.spec.nice = nice;
     plan.note_submitted_scripts();

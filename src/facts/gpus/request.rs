@@ -10,13 +10,17 @@ use std::str::FromStr;
 use super::{GPUS_MAX, Gpu, GpuUnusableReason, GpuVendor, Gpus};
 use crate::facts::unavailable_reason;
 use crate::model::HostView;
+use crate::model::job::Resources;
 use crate::model::parse::size;
 
 /// A card with at most this share of its memory in use counts as empty, so an idle 24 GB card satisfies `24G` although
 /// its driver reports slightly less.
 const IDLE_MEMORY_USED_PERCENT_MAX: u64 = 10;
 
-/// A request such as `2`, `24G`, `2x24G`, `2xa100` or `a100:2`.
+/// The smallest share. A program's CUDA context alone can take 1 GiB.
+const SHARE_BYTES_MIN: u64 = 2 << 30;
+
+/// A request such as `2`, `24G`, `2x24G`, `2xa100`, `a100:2` or `share:8G`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GpuRequest {
     /// The number of GPUs.
@@ -31,6 +35,8 @@ enum GpuKind {
     Any,
     /// The bytes needed on each GPU, and the size as typed.
     Memory(u64, String),
+    /// The same for a part of one GPU.
+    Share(u64, String),
     /// A lowercase pattern for [`matches_model`].
     Model(String),
 }
@@ -47,8 +53,11 @@ pub enum GpuRequestError {
     /// A number is too short for a model.
     #[error("GPU memory size '{0}' needs a unit; did you mean {0}G?")]
     MissingSizeUnit(String),
+    /// The text after `share:` is not a size, or is too small.
+    #[error("invalid GPU share '{0}' (expected a size of at least 2G, as in share:8G)")]
+    Share(String),
     /// Anything else.
-    #[error("invalid GPU request '{0}' (examples: 2, 24G, 2x24G, 2xa100, a100:2)")]
+    #[error("invalid GPU request '{0}' (examples: 2, 24G, 2x24G, 2xa100, a100:2, share:8G)")]
     Syntax(String),
 }
 
@@ -61,6 +70,22 @@ impl GpuRequest {
             text.parse()
         }
     }
+
+    /// What the request reserves on a host.
+    #[must_use]
+    pub fn resources(&self) -> Resources {
+        let gpu_share_mib = match self.kind {
+            GpuKind::Share(bytes, _) => u32::try_from(bytes.div_ceil(1 << 20)).unwrap_or(u32::MAX),
+            GpuKind::Any | GpuKind::Memory(..) | GpuKind::Model(_) => 0,
+        };
+        Resources { gpus: u8::try_from(self.count).unwrap_or(u8::MAX), gpu_share_mib, ..Resources::default() }
+    }
+
+    /// Whether it asks for a part of one GPU.
+    #[must_use]
+    pub fn is_share(&self) -> bool {
+        matches!(self.kind, GpuKind::Share(..))
+    }
 }
 
 impl FromStr for GpuRequest {
@@ -71,6 +96,7 @@ impl FromStr for GpuRequest {
         // Slurm's --gres syntax is gpu:MODEL:COUNT.
         let request = match text.trim().split_once(':') {
             Some((prefix, rest)) if prefix.eq_ignore_ascii_case("gpu") => rest,
+            Some((prefix, size)) if prefix.eq_ignore_ascii_case("share") => return parse_share(size.trim()),
             Some(_) | None => text.trim(),
         };
 
@@ -95,6 +121,15 @@ impl FromStr for GpuRequest {
             return Err(GpuRequestError::MissingSizeUnit(kind.to_owned()));
         }
         Ok(Self { count, kind: parse_gpu_kind(kind).ok_or_else(syntax_error)?, includes_busy_gpus: false })
+    }
+}
+
+fn parse_share(text: &str) -> Result<GpuRequest, GpuRequestError> {
+    match parse_gpu_kind(text) {
+        Some(GpuKind::Memory(bytes, size)) if bytes >= SHARE_BYTES_MIN => {
+            Ok(GpuRequest { count: 1, kind: GpuKind::Share(bytes, size), includes_busy_gpus: false })
+        }
+        _ => Err(GpuRequestError::Share(text.escape_debug().to_string())),
     }
 }
 
@@ -127,6 +162,7 @@ impl fmt::Display for GpuRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.kind {
             GpuKind::Any => write!(f, "{}", self.count),
+            GpuKind::Share(_, size) => write!(f, "share:{size}"),
             GpuKind::Memory(_, kind) | GpuKind::Model(kind) => write!(f, "{}x{kind}", self.count),
         }
     }
@@ -194,7 +230,9 @@ impl GpuRequest {
         }
         match &self.kind {
             GpuKind::Any => Some(true),
-            GpuKind::Memory(bytes, _) => gpu.nominal_memory_bytes().map(|nominal| nominal >= *bytes),
+            GpuKind::Memory(bytes, _) | GpuKind::Share(bytes, _) => {
+                gpu.nominal_memory_bytes().map(|nominal| nominal >= *bytes)
+            }
             GpuKind::Model(pattern) => Some(matches_model(pattern, gpu.vendor, &gpu.model)),
         }
     }
@@ -214,8 +252,14 @@ impl GpuRequest {
     }
 
     fn can_use_now(&self, gpu: &Gpu) -> Option<bool> {
+        if let (GpuKind::Share(bytes, _), Some(left_bytes)) = (&self.kind, gpu.share_left_bytes) {
+            return Some(left_bytes >= *bytes);
+        }
+
         let has_enough_memory = match &self.kind {
-            GpuKind::Memory(bytes, _) => available_memory(gpu).map(|available| available >= *bytes),
+            GpuKind::Memory(bytes, _) | GpuKind::Share(bytes, _) => {
+                available_memory(gpu).map(|available| available >= *bytes)
+            }
             GpuKind::Any | GpuKind::Model(_) => Some(true),
         };
         // A `closed` GPU accepts no further compute process. One failed check decides, even if others are unknown.

@@ -13,14 +13,14 @@ use crate::launch::ssh::handover::peermon_executable;
 use crate::launch::ssh::remote_shell;
 use crate::os::process::privileges;
 
-/// What `peermon hold protocol` prints. A caller looks for one of these lines.
-pub(crate) const PROTOCOL_PROBE_REPLY: &str = "peermon-hold-2.\npeermon-hold-3.\n";
+/// What `peermon hold protocol` prints. A caller looks for one of these lines, and one of 3.1.0 mostly for the first.
+pub(crate) const PROTOCOL_PROBE_REPLY: &str = "peermon-hold-2.\npeermon-hold-3.\npeermon-hold-4.\n";
 
-/// The line that most jobs require. A supervisor that lacks it might start a job without waiting for `Start`.
-const REQUIRED_PROTOCOL: &str = "peermon-hold-2.";
+/// The line that most jobs require.
+const REQUIRED_PROTOCOL: &str = "peermon-hold-3.";
 
-/// The line that an MPI job requires. A supervisor that lacks it would run the user's command on every host.
-const MPI_PROTOCOL: &str = "peermon-hold-3.";
+/// The line that a GPU share requires. A holder that lacks it would lock the whole GPU, and apply no limit.
+const GPU_SHARE_PROTOCOL: &str = "peermon-hold-4.";
 
 /// The line printed in place of the supervisor's greeting if no suitable program was found.
 pub(super) const PEERMON_NOT_FOUND_MARKER: &str = "peermon-not-found";
@@ -43,7 +43,7 @@ pub(crate) fn reserved_gpu_shell_command(
     let warning = "smarterSSH: warning: found no current peermon on $(uname -n); the GPUs are reserved only briefly";
     build_remote_launch_script(
         ticket.daemon.shared_network_owner(),
-        REQUIRED_PROTOCOL,
+        required_protocol(ticket),
         "",
         r#"shell -- "$(printf %b "$1")" "$(printf %b "$2")" "$(printf %b "$3")""#,
         &format!(r#"echo "{warning}" >&2; eval "$(printf %b "$3")""#),
@@ -56,8 +56,12 @@ pub(crate) fn supervisor_command(spec: &JobSpec) -> String {
     let command_prefix = if spec.nice == 0 { String::new() } else { format!("nice -n {} ", spec.nice) };
     let action = supervisor_step(spec);
     let fallback_script = format!("echo {PEERMON_NOT_FOUND_MARKER}");
-    let protocol = if spec.mpi.is_some() { MPI_PROTOCOL } else { REQUIRED_PROTOCOL };
+    let protocol = spec.ticket.as_ref().map_or(REQUIRED_PROTOCOL, required_protocol);
     build_remote_launch_script(spec.shared_network_owner(), protocol, &command_prefix, action, &fallback_script, &[])
+}
+
+fn required_protocol(ticket: &ReservationTicket) -> &'static str {
+    if ticket.is_gpu_share() { GPU_SHARE_PROTOCOL } else { REQUIRED_PROTOCOL }
 }
 
 /// The step of `peermon hold` that runs the job.

@@ -11,7 +11,7 @@ use std::{env, fs, io};
 
 use crate::cli::exit::{Exit, Failure};
 use crate::jobs::frames::ProcessSettings;
-use crate::jobs::mpi;
+use crate::jobs::own_variables;
 use crate::launch::gpu_env::is_gpu_selector;
 use crate::os::process::background::{JOB_ID_VAR, JOB_MARKER_VAR};
 use crate::os::process::context::ProcessContext;
@@ -166,7 +166,7 @@ impl CallerEnvironment {
         let is_set_by_enclosing_job = |name: &OsStr, value: &OsString| {
             let is_thread_count = THREAD_COUNT_VARS.iter().chain(&OPENMP_OVERRIDE_VARS).any(|known| name == *known);
             is_thread_count && enclosing_job_cpus.as_ref() == Some(value)
-                || mpi::variables::is_from_enclosing_job(name, value)
+                || own_variables::is_from_enclosing_job(name, value)
         };
         let inherited_vars = env::vars_os()
             .filter(|(name, value)| {
@@ -233,7 +233,7 @@ impl CallerEnvironment {
 
         // As with `--cpus`, the user's own counts also reach a job with a minimal environment.
         self.requested.extend(chosen);
-        self.requested.extend(mpi::variables::with_copies(defaults));
+        self.requested.extend(own_variables::with_copies(defaults));
     }
 
     /// Stops conda and mamba, which a shell's startup files initialise, from replacing the active environment with `base`.
@@ -264,10 +264,7 @@ impl CallerEnvironment {
         // Container images set these two values.
         let (name, _) =
             env::vars_os().find(|(name, value)| is_gpu_selector(name) && value != "all" && value != "void")?;
-        Some(format!(
-            "your {} is ignored: a job sees the GPUs that --gpu reserves for it, or else all unreserved ones",
-            name.display()
-        ))
+        Some(format!("your {} is ignored: a job sees only the GPUs that --gpu reserves for it", name.display()))
     }
 
     /// Whether `--env` chooses the job's GPUs.

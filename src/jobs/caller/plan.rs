@@ -159,9 +159,9 @@ impl JobPlan {
 
         let devices = grant.and_then(|grant| SelectedGpus::new(&host, grant.gpu_mask, false));
         let devices = devices.map_or_else(String::new, |gpus| format!(", {gpus}"));
-        // A job that reserves no GPU does not see those that others have reserved, unless `--env` chooses its GPUs.
-        let has_gpus = Gpus::from_host_including_unusable(&host).is_some_and(|gpus| !gpus.list.is_empty());
-        let should_hide_reserved_gpus = has_gpus && ticket.is_none() && !self.context.selects_gpus();
+        // A job that reserves no GPU sees none, unless `--env` chooses its GPUs.
+        let may_have_gpus = Gpus::from_host_including_unusable(&host).is_none_or(|gpus| !gpus.list.is_empty());
+        let should_hide_gpus = may_have_gpus && ticket.is_none() && !self.context.selects_gpus();
 
         let mut spec = JobSpec {
             variables,
@@ -169,7 +169,7 @@ impl JobPlan {
             ticket_without_gpus,
             role,
             process: gets_umask_and_limits.then_some(self.context.process),
-            hide_reserved_gpus: should_hide_reserved_gpus.then_some(daemon),
+            hide_gpus: should_hide_gpus.then_some(daemon),
             sweep: self.is_sweep_job.then_some(sweep),
             ..self.spec.clone()
         };

@@ -44,7 +44,7 @@ pub(super) fn select_gpus(command: &mut Command, variables: &[(&str, String)], w
     }
 
     let Some(warning) = check_command_line(&command_line, selector, gpus) else { return };
-    // Only a job with reserved GPUs has `PEERMON_GPUS`. For other jobs the selector just hides the reserved ones, so
+    // Only a job with reserved GPUs has `PEERMON_GPUS`. For other jobs the selector just hides the GPUs, so
     // they are warned only if the container asks for GPUs.
     if value_of("PEERMON_GPUS").is_some() {
         warn(&warning);

@@ -141,7 +141,7 @@ pub(super) fn reaped_usage() -> Option<ResourceUsage> {
     Some(ResourceUsage {
         cpu_millis: (usage.user_time() + usage.system_time()).num_milliseconds().try_into().ok()?,
         peak_memory_bytes: u64::try_from(usage.max_rss()).ok()? * 1024,
-        peak_total_memory_bytes: None,
+        ..ResourceUsage::default()
     })
 }
 

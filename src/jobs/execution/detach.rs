@@ -288,7 +288,7 @@ mod tests {
             version: PROTOCOL_VERSION,
             process: None,
             terminal: None,
-            hide_reserved_gpus: None,
+            hide_gpus: None,
             ticket_without_gpus: None,
             detachment: None,
             sweep: None,

@@ -2,6 +2,7 @@
 
 use std::io::{self, Read, Write};
 
+use crate::jobs::ticket::ReservationTicket;
 use crate::model::gpu_id::GpuId;
 use crate::os::gpu_lock::{GpuLock, GpuLockKind};
 
@@ -28,11 +29,32 @@ impl LockOutcome {
     }
 }
 
-/// Takes all locks or none.
-pub(super) fn take_all(ids: &[GpuId]) -> (LockOutcome, Vec<GpuLock>) {
-    match ids.iter().map(|id| GpuLock::take(*id, GpuLockKind::Job)).collect::<io::Result<Option<Vec<_>>>>() {
-        Ok(Some(locks)) => (LockOutcome::Locked, locks),
-        Ok(None) => (LockOutcome::Taken, Vec::new()),
-        Err(_) => (LockOutcome::Failed, Vec::new()),
+/// The locks of one job, which are released on drop.
+#[derive(Debug, Default)]
+pub(super) struct JobGpuLocks(Vec<GpuLock>);
+
+impl JobGpuLocks {
+    /// Takes all locks or none. The shares of one network hold a GPU's locks together.
+    pub fn take(ids: &[GpuId], ticket: &ReservationTicket) -> (LockOutcome, Self) {
+        let take_lock = |id: &GpuId| {
+            if ticket.is_gpu_share() {
+                GpuLock::share(*id, ticket.daemon.host())
+            } else {
+                GpuLock::take(*id, GpuLockKind::Job)
+            }
+        };
+        match ids.iter().map(take_lock).collect() {
+            Ok(Some(locks)) => (LockOutcome::Locked, Self(locks)),
+            Ok(None) => (LockOutcome::Taken, Self::default()),
+            Err(_) => (LockOutcome::Failed, Self::default()),
+        }
+    }
+
+    /// If taking the locks has failed, the job runs without them, and each renewal tries again.
+    pub fn renew(&mut self, ids: &[GpuId], ticket: &ReservationTicket) {
+        self.0.iter().for_each(GpuLock::discard_probes);
+        if self.0.len() < ids.len() {
+            *self = Self::take(ids, ticket).1;
+        }
     }
 }

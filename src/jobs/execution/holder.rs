@@ -1,7 +1,7 @@
 //! The *holder*: a background process that keeps a job's GPUs, CPUs and memory reserved. It starts just before the job,
 //! and renews the reservation every second until the job's last process has ended.
 //!
-//! The holder also ends the job at its time limit, or on `USR1` or `TERM`. It lets the reservation of idle GPUs *lapse*
+//! The holder also ends the job at its time limit, or on `USR1` or `TERM`, and watches its use of the GPUs. It lets the reservation of idle GPUs *lapse*
 //! (releases them early). If the holder is killed, its [`Standby`] takes over.
 
 use std::env;
@@ -22,11 +22,13 @@ use serde::{Deserialize, Serialize};
 use signal_hook::consts::{SIGTERM, SIGUSR1};
 
 use super::ending::{self, IDLE_TIMEOUT_SIGNAL, TIME_LIMIT_SIGNAL};
-use super::gpu_locks::{self, LockOutcome};
-use super::hold::DaemonAddress;
+use super::gpu_locks::{JobGpuLocks, LockOutcome};
+use super::gpu_watch::{GpuAllowance, GpuUse, GpuWatch};
+use super::hold::{DaemonAddress, HoldReply};
 use super::job_pipe;
 use super::processes::JobProcesses;
 use super::standby::Standby;
+use super::usage::published::GpuFindings;
 use super::wrong_gpu::WrongGpuCheck;
 use crate::cli::render::units::format_duration;
 use crate::client::Client;
@@ -38,9 +40,8 @@ use crate::jobs::report::Intervention;
 use crate::jobs::ticket::ReservationTicket;
 use crate::model::Timestamp;
 use crate::model::gpu_id::GpuId;
-use crate::model::reservation::HoldReservationAnswer;
+use crate::model::reservation::{GpuProcess, HoldReservationAnswer};
 use crate::os::clock;
-use crate::os::gpu_lock::GpuLock;
 use crate::os::process::background::{self, RESERVATION_VAR};
 use crate::os::process::identity::ProcessIdentity;
 
@@ -114,6 +115,7 @@ pub(super) struct ReservationHolderConfig {
     marker: u64,
     daemon: DaemonContact,
     gpu_ids: Vec<GpuId>,
+    gpu_allowance: GpuAllowance,
     idle_timeout: Duration,
     /// When the job's first holder started, on the boot clock.
     started_micros: i64,
@@ -155,7 +157,7 @@ pub(super) fn start_reservation_holder(
     ticket: ReservationTicket,
     control: JobTerminationConfig,
     daemon: DaemonContact,
-    gpu_ids: Vec<GpuId>,
+    (gpu_ids, gpu_allowance): (Vec<GpuId>, GpuAllowance),
     command: &mut Command,
     warn: impl Fn(&str),
 ) -> io::Result<LockOutcome> {
@@ -169,6 +171,7 @@ pub(super) fn start_reservation_holder(
         leader: ProcessIdentity::from_pid(process::id()).ok_or_else(|| io::Error::other("/proc is not readable"))?,
         daemon,
         gpu_ids,
+        gpu_allowance,
         idle_timeout: idle_timeout.unwrap_or(DEFAULT_IDLE_TIMEOUT),
         started_micros: clock::now().as_micros(),
         generation: Generation::First,
@@ -220,7 +223,7 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
     }
 
     let mut job = config.job_processes();
-    let (outcome, gpu_locks) = gpu_locks::take_all(&config.gpu_ids);
+    let (outcome, gpu_locks) = JobGpuLocks::take(&config.gpu_ids, &config.ticket);
     let mut holder = ReservationHolder::new(config.clone(), gpu_locks);
     // A job of another network has locked one of the GPUs, so this one must not start. A replacement holder carries on,
     // because its job is already running.
@@ -317,20 +320,22 @@ enum CommandState {
 
 struct ReservationHolder {
     config: ReservationHolderConfig,
-    gpu_locks: Vec<GpuLock>,
+    gpu_locks: JobGpuLocks,
     /// Has a copy of `config`, and is therefore dropped when that changes.
     standby: Option<Standby>,
     renewed_at: Timestamp,
     command_last_alive_at: Timestamp,
     phase: HolderPhase,
     wrong_gpu_check: WrongGpuCheck,
+    gpu_watch: GpuWatch,
 }
 
 impl ReservationHolder {
-    fn new(config: ReservationHolderConfig, gpu_locks: Vec<GpuLock>) -> Self {
+    fn new(config: ReservationHolderConfig, gpu_locks: JobGpuLocks) -> Self {
         let now = clock::now();
         Self {
-            wrong_gpu_check: WrongGpuCheck::new(now, config.ticket.devices),
+            wrong_gpu_check: WrongGpuCheck::new(now, &config.ticket),
+            gpu_watch: GpuWatch::default(),
             config,
             gpu_locks,
             standby: None,
@@ -347,14 +352,10 @@ impl ReservationHolder {
         }
     }
 
-    /// Returns how long the GPUs have been idle, if the daemon holds them.
-    fn renew(&mut self) -> Option<Duration> {
+    /// Returns the daemon's reply, if there is one.
+    fn renew(&mut self) -> Option<HoldReply> {
         self.renewed_at = clock::now();
-        self.gpu_locks.iter().for_each(GpuLock::discard_probes);
-        // If taking the GPU locks failed earlier, the job runs without them, and each renewal tries again.
-        if self.gpu_locks.len() < self.config.gpu_ids.len() {
-            self.gpu_locks = gpu_locks::take_all(&self.config.gpu_ids).1;
-        }
+        self.gpu_locks.renew(&self.config.gpu_ids, &self.config.ticket);
 
         let age_seconds = u32::try_from(self.config.age_seconds()).unwrap_or(u32::MAX);
         let ReservationHolderConfig { ticket, control, leader, daemon, .. } = &mut self.config;
@@ -377,28 +378,35 @@ impl ReservationHolder {
             }
         }
 
-        match reply.answer {
-            HoldReservationAnswer::Held { idle_seconds, .. } => Some(Duration::from_secs(idle_seconds.into())),
-            HoldReservationAnswer::NotReady
-            | HoldReservationAnswer::Unavailable
-            | HoldReservationAnswer::WrongDaemon => None,
-        }
+        Some(reply)
     }
 
-    /// Renews the reservation, and warns of wrong GPU use. Breaks if the holder has nothing left to do.
+    /// Renews the reservation, and checks the job's use of the GPUs. Breaks if the holder has nothing left to do.
     ///
     /// The GPUs lapse after `idle_timeout` without GPU use and without a running command.
     fn renew_and_check_gpus(&mut self, job: &JobProcesses) -> ControlFlow<()> {
-        let gpu_idle_time = self.renew();
-        if !self.config.ticket.has_gpus() {
+        let reply = self.renew();
+        let other_users_gpus = reply.as_ref().map_or(0, |reply| reply.limits.other_users_gpus);
+        let has_gpus = self.config.ticket.has_gpus();
+        if !has_gpus && other_users_gpus == 0 {
             return ControlFlow::Continue(());
         }
 
-        let daemon = &self.config.daemon;
-        if let Some(warning) = self.wrong_gpu_check.run_if_due(job, || daemon.connect()?.gpu_processes().ok()) {
+        let gpu_processes = self.list_gpu_processes().unwrap_or_default();
+        let uses =
+            self.gpu_watch.measure(clock::now(), job, &gpu_processes, self.config.gpu_allowance, other_users_gpus);
+        uses.iter().for_each(|gpu_use| self.act_on_gpu_use(gpu_use));
+        if !has_gpus {
+            return ControlFlow::Continue(());
+        }
+        if let Some(warning) = self.wrong_gpu_check.run_if_due(job, &gpu_processes) {
             self.write_to_job_stderr(&warning);
         }
 
+        let gpu_idle_time = match reply.map(|reply| reply.answer) {
+            Some(HoldReservationAnswer::Held { idle_seconds, .. }) => Some(Duration::from_secs(idle_seconds.into())),
+            _ => None,
+        };
         let now = clock::now();
         let command = self.command_state();
         if command == CommandState::Running {
@@ -409,6 +417,28 @@ impl ReservationHolder {
             return self.release_idle_gpus(command);
         }
         ControlFlow::Continue(())
+    }
+
+    /// Returns `None` if the daemon is down, or is in another container and so has other process ids.
+    fn list_gpu_processes(&self) -> Option<Vec<GpuProcess>> {
+        let mut daemon = self.config.daemon.connect()?;
+        let processes = daemon.gpu_processes().ok()?;
+        (processes.is_empty() || daemon.is_on_this_machine().ok()?).then_some(processes)
+    }
+
+    /// Records the use, and kills its processes if it is an offence. The supervisor and the user learn of that first,
+    /// because the job may end at once.
+    fn act_on_gpu_use(&self, gpu_use: &GpuUse) {
+        let findings = GpuFindings { peak_bytes: Some(u64::from(gpu_use.used_mib) << 20), offence: gpu_use.offence };
+        let _ = findings.add_to_file(self.config.ticket.job_id(), self.config.leader.pid);
+
+        let Some(offence) = gpu_use.offence else { return };
+        let names: Vec<String> =
+            gpu_use.processes.iter().map(|stat| format!("{} ({})", stat.pid, stat.comm.escape_debug())).collect();
+        self.write_to_job_stderr(&format!("killing process {}: {}", names.join(", "), offence.explain()));
+        for process in gpu_use.processes.iter().filter_map(ProcessIdentity::from_stat) {
+            ending::signal(process, Signal::SIGKILL);
+        }
     }
 
     fn command_state(&self) -> CommandState {
@@ -442,6 +472,7 @@ impl ReservationHolder {
         self.standby = None;
         self.release();
         self.config.ticket = remainder;
+        self.config.gpu_allowance = self.config.gpu_allowance.after_lapse();
         self.renew();
         ControlFlow::Continue(())
     }
@@ -449,7 +480,7 @@ impl ReservationHolder {
     /// If this request fails, the daemon releases the reservation once the job's processes have ended.
     fn release(&mut self) {
         // The locks go first, because the daemon may grant the GPUs again at once.
-        self.gpu_locks.clear();
+        self.gpu_locks = JobGpuLocks::default();
         self.config.gpu_ids.clear();
         if let Some(mut daemon) = self.config.daemon.connect() {
             let _ = daemon.release_reservation(self.config.ticket.request);

@@ -12,6 +12,8 @@ mod descendants;
 pub mod detach;
 mod ending;
 mod gpu_locks;
+mod gpu_share;
+mod gpu_watch;
 mod hold;
 pub mod holder;
 mod host_watch;

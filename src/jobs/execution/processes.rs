@@ -110,6 +110,15 @@ impl JobProcesses {
         self.select_job_processes(running_processes())
     }
 
+    /// The process with this id, if it is in that list. A process that has another job's marker is not, even if it was
+    /// started from this job's session.
+    pub fn find_member(&self, pid: u32) -> Option<Stat> {
+        let stat = self.select_job_processes(read_stat_if_running(pid.cast_signed()).into_iter()).next()?;
+        let has_other_marker =
+            has_env_variable(stat.pid, &[RESERVATION_VAR]) && !has_env_entry(stat.pid, &self.reservation_env_entry);
+        (!has_other_marker).then_some(stat)
+    }
+
     fn select_job_processes(&self, processes: impl Iterator<Item = Stat>) -> impl Iterator<Item = Stat> {
         let ProcessIdentity { pid, start_time } = self.leader;
         // The session's id is the leader's pid. Ignore it if another process has that pid by now.

@@ -19,17 +19,18 @@ use nix::unistd::{Pid, alarm};
 
 use super::channel::{Event, send_to_caller, spawn_event_thread, warn};
 use super::ending::TIME_LIMIT_SIGNAL;
+use super::gpu_watch::GpuAllowance;
 use super::holder::{JobKind, JobTerminationConfig, LeaderKind};
 use super::host_watch::WorkerStopMonitor;
 use super::priority::JobPriority;
 use super::takeover::{TakeoverError, take_over_reservation};
 use super::{containers, terminal};
-use crate::jobs::find_daemon::{DaemonLocator, FindDaemonError};
+use crate::jobs::find_daemon::FindDaemonError;
 use crate::jobs::frames::{JobEnd, JobRole, JobSpec, SupervisorMessage};
 use crate::jobs::mpi::server::MpiServer;
 use crate::jobs::process_settings::set_soft_limit;
 use crate::jobs::sweep::{RecentJob, RecentJobs};
-use crate::jobs::{kerberos, mpi, paths, program_files, rendezvous};
+use crate::jobs::{kerberos, mpi, own_variables, paths, program_files, rendezvous};
 use crate::launch::gpu_env::{self, GPU_SELECTOR_VARS};
 use crate::launch::mpi::MpiSettings;
 use crate::os::kerberos::CACHE_VAR;
@@ -130,7 +131,7 @@ fn set_mpi_defaults(spec: &JobSpec, command: &mut Command) {
     command.envs(settings.shared_host_variables());
 
     if let (Some(layout), JobRole::Rank { address, .. }) = (&spec.mpi, &spec.role) {
-        command.envs(mpi::variables::with_copies(mpi::variables::for_network(layout, *address, &settings)));
+        command.envs(own_variables::with_copies(mpi::variables::for_network(layout, *address, &settings)));
     }
 }
 
@@ -212,12 +213,13 @@ fn command_line(spec: &JobSpec) -> Vec<OsString> {
     paths::shell_wrapper(spec).iter().map(OsString::from).chain(spec.command.iter().cloned()).collect()
 }
 
-/// Takes over the job's reservation, and hides those of other jobs if it has no GPUs.
+/// Takes over the job's reservation, and hides the host's GPUs if it has none.
 fn acquire_job_reservation(spec: &JobSpec, command: &mut Command, events: &Receiver<Event>) -> Result<(), JobEnd> {
-    if let Some(daemon) = &spec.hide_reserved_gpus
-        && let Err(error) = hide_reserved_gpus(daemon, command)
-    {
-        warn(&format!("cannot hide the GPUs that other jobs have reserved: {error}"));
+    let mut allowance = GpuAllowance::Any;
+    if let Some(daemon) = &spec.hide_gpus {
+        let local_host = daemon.find_and_connect().ok().map(|(_, host)| host);
+        containers::select_gpus(command, &gpu_env::env_to_hide_gpus(local_host.as_ref()), warn);
+        allowance = GpuAllowance::Whole(0);
     }
 
     let Some(ticket) = spec.ticket.clone().or_else(|| spec.ticket_without_gpus.clone()) else { return Ok(()) };
@@ -229,7 +231,7 @@ fn acquire_job_reservation(spec: &JobSpec, command: &mut Command, events: &Recei
         grace: spec.grace,
     };
     let mut interruption = None;
-    let result = take_over_reservation(ticket, control, command, warn, |delay| {
+    let result = take_over_reservation(ticket, allowance, control, command, warn, |delay| {
         interruption = sleep_unless_interrupted(events, delay).err();
         interruption.is_none()
     });
@@ -245,16 +247,6 @@ fn acquire_job_reservation(spec: &JobSpec, command: &mut Command, events: &Recei
 
     if let Some(seconds) = time_limit_seconds {
         alarm::set(seconds.saturating_add(TIME_LIMIT_FALLBACK_SECONDS));
-    }
-    Ok(())
-}
-
-fn hide_reserved_gpus(daemon: &DaemonLocator, command: &mut Command) -> Result<(), Box<dyn std::error::Error>> {
-    let (mut client, local_host) = daemon.find_and_connect()?;
-    let (variables, is_any_visible) = gpu_env::env_to_hide_reserved_gpus(&local_host, client.reserved_gpu_mask()?)?;
-    containers::select_gpus(command, &variables, warn);
-    if !is_any_visible {
-        warn("all GPUs are reserved by other jobs and hidden from this one; use --gpu to request one");
     }
     Ok(())
 }

@@ -76,6 +76,9 @@ const UNIT_SIGNAL_DELAY: Duration = Duration::from_millis(300);
 /// Limits the wait for the GPUs' release. The holder may keep them for a process that the supervisor cannot see.
 const GPU_RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The status that a shell gives a command which was killed with `KILL`.
+const KILLED_EXIT_CODE: i32 = 137;
+
 /// The first signal that this process has received.
 static RECEIVED_SIGNAL: OnceLock<Signal> = OnceLock::new();
 
@@ -183,6 +186,9 @@ pub(crate) fn supervise() -> io::Result<()> {
     // A job that was stopped has not succeeded, even if its command answers TERM with 0.
     if has_exited_with_zero && termination() != Termination::Unsignalled {
         supervisor.end = Some(JobEnd::Exited(STOPPED_EXIT_CODE));
+    }
+    if supervisor.end == Some(JobEnd::Exited(0)) && supervisor.has_lost_work_on_gpus() {
+        supervisor.end = Some(JobEnd::Exited(KILLED_EXIT_CODE));
     }
     // Callers take `TERM` for a helper's ordinary stop, because 3.1.0 reports it so. Here it had another cause.
     if supervisor.spec.runs_mpi_helper() && supervisor.end == Some(JobEnd::Signalled(SIGTERM)) {
@@ -373,7 +379,15 @@ impl Supervisor {
             is_host_out_of_memory: self.is_host_out_of_memory,
             may_leave_container: self.may_leave_container,
             is_cancelled: termination() == Termination::Cancelled,
+            gpu_offence: self.usage.gpu_findings().offence,
         })
+    }
+
+    /// Whether the holder has killed processes for their use of a GPU, so that the job has not succeeded. A shell or a
+    /// worker goes on to other work, so its status says nothing about those processes.
+    fn has_lost_work_on_gpus(&self) -> bool {
+        let is_one_task = !self.spec.is_shell() && !matches!(self.spec.role, JobRole::Worker { .. });
+        is_one_task && self.usage.gpu_findings().offence.is_some()
     }
 
     fn job_id(&self) -> Option<JobId> {

@@ -11,9 +11,10 @@ use std::time::Duration;
 use std::{env, io, thread};
 
 use super::gpu_locks::LockOutcome;
+use super::gpu_watch::GpuAllowance;
 use super::hold::{DaemonAddress, HoldReply};
 use super::holder::{self, DaemonContact, JobKind, JobTerminationConfig, LeaderKind};
-use super::{containers, shell_warnings};
+use super::{containers, gpu_share, shell_warnings};
 use crate::client::ClientError;
 use crate::jobs::find_daemon::FindDaemonError;
 use crate::jobs::ticket::ReservationTicket;
@@ -67,8 +68,11 @@ struct InitialHoldResult {
 
 /// Keeps the reservation until this process and its descendants have ended, and restricts `command` to its GPUs.
 /// Returns the job's time limit in seconds. `wait_before_retry` sleeps between attempts, and returns false to give up.
+///
+/// `allowance` applies if the job has reserved no GPUs.
 pub(super) fn take_over_reservation(
     mut ticket: ReservationTicket,
+    mut allowance: GpuAllowance,
     control: JobTerminationConfig,
     command: &mut Command,
     warn: impl Fn(&str),
@@ -76,7 +80,7 @@ pub(super) fn take_over_reservation(
 ) -> Result<Option<u32>, TakeoverError> {
     command.env(JOB_ID_VAR, ticket.job_id().to_string());
     if ticket.resources().is_empty() {
-        return Ok(hold_without_resources(ticket, control, command, warn));
+        return Ok(hold_without_resources(ticket, allowance, control, command, warn));
     }
 
     let deadline = clock::now().after(TAKEOVER_TIMEOUT);
@@ -96,10 +100,21 @@ pub(super) fn take_over_reservation(
             warn(&format!("the reservation expired during the login; using {devices} instead"));
         }
         ticket.devices = *held_gpu_mask;
+
+        let limit_mib = reply.limits.gpu_memory_mib;
+        if limit_mib == 0 {
+            ticket = ticket.with_whole_gpus();
+            allowance = GpuAllowance::Whole(*held_gpu_mask);
+        } else {
+            let total_bytes = devices.memory_total_bytes.ok_or(TakeoverError::NoSample)?;
+            gpu_share::limit_frameworks(command, limit_mib, total_bytes);
+            allowance = GpuAllowance::Share { gpu: *held_gpu_mask, limit_mib };
+        }
     }
 
     let time_limit_seconds = ticket.time_limit_seconds();
-    match holder::start_reservation_holder(ticket, control, DaemonContact::Answered(daemon), gpu_ids, command, &warn)? {
+    let daemon = DaemonContact::Answered(daemon);
+    match holder::start_reservation_holder(ticket, control, daemon, (gpu_ids, allowance), command, &warn)? {
         LockOutcome::Locked => {}
         LockOutcome::Taken => return Err(TakeoverError::TakenByOtherNetwork),
         LockOutcome::Failed => warn("cannot lock the GPUs; other networks on this host may reserve them too"),
@@ -115,6 +130,7 @@ pub(super) fn take_over_reservation(
 /// the holder fails.
 fn hold_without_resources(
     mut ticket: ReservationTicket,
+    allowance: GpuAllowance,
     control: JobTerminationConfig,
     command: &mut Command,
     warn: impl Fn(&str),
@@ -131,7 +147,9 @@ fn hold_without_resources(
     };
 
     let time_limit_seconds = ticket.time_limit_seconds();
-    if let Err(error) = holder::start_reservation_holder(ticket, control, daemon, Vec::new(), command, &warn) {
+    if let Err(error) =
+        holder::start_reservation_holder(ticket, control, daemon, (Vec::new(), allowance), command, &warn)
+    {
         warn(&format!("'peermon jobs' may not list this job: {error}"));
     }
     time_limit_seconds
@@ -180,7 +198,8 @@ pub(crate) fn exec_shell(
         grace: LOGIN_GRACE_PERIOD,
     };
 
-    match take_over_reservation(ticket.clone(), control, shell.args(arguments), &warn, wait_before_retry) {
+    shell.args(arguments);
+    match take_over_reservation(ticket.clone(), GpuAllowance::Any, control, &mut shell, &warn, wait_before_retry) {
         Ok(_) => shell.exec().into(),
         // A login under another name cannot use the caller's private daemon.
         Err(error @ TakeoverError::Daemon(FindDaemonError::OtherUser)) => {

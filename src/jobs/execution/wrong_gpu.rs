@@ -1,4 +1,4 @@
-//! Notices a job that uses a GPU outside its reservation, and another user's process on a GPU inside it.
+//! Warns a job that uses a GPU outside its reservation, or that has another user's process on a GPU of its own.
 //!
 //! The driver's process list shows what a program really uses. The environment covers drivers that have no such list, and
 //! the command line of a container engine covers processes that are not the job's descendants.
@@ -10,6 +10,7 @@ use procfs::process::{Process, Stat, Status};
 
 use super::containers;
 use super::processes::JobProcesses;
+use crate::jobs::ticket::ReservationTicket;
 use crate::launch::gpu_env::VENDOR_SELECTOR_VARS;
 use crate::model::Timestamp;
 use crate::model::reservation::GpuProcess;
@@ -30,6 +31,8 @@ const MPS_SERVER_NAME: &str = "nvidia-cuda-mps";
 pub(super) struct WrongGpuCheck {
     /// The slot mask of the reservation.
     reserved_gpu_mask: u32,
+    /// Other users' processes are expected on a shared GPU.
+    is_share: bool,
     next_check_time: Timestamp,
     check_interval: Duration,
     has_reported_misuse: bool,
@@ -38,9 +41,10 @@ pub(super) struct WrongGpuCheck {
 }
 
 impl WrongGpuCheck {
-    pub fn new(now: Timestamp, reserved_gpu_mask: u32) -> Self {
+    pub fn new(now: Timestamp, ticket: &ReservationTicket) -> Self {
         Self {
-            reserved_gpu_mask,
+            reserved_gpu_mask: ticket.devices,
+            is_share: ticket.is_gpu_share(),
             next_check_time: now,
             check_interval: CHECK_INTERVAL_MIN,
             has_reported_misuse: false,
@@ -49,12 +53,8 @@ impl WrongGpuCheck {
         }
     }
 
-    /// Returns the warning, if there is one. `gpu_processes` asks the daemon, which may be down.
-    pub fn run_if_due(
-        &mut self,
-        job: &JobProcesses,
-        gpu_processes: impl FnOnce() -> Option<Vec<GpuProcess>>,
-    ) -> Option<String> {
+    /// Returns the warning, if there is one.
+    pub fn run_if_due(&mut self, job: &JobProcesses, gpu_processes: &[GpuProcess]) -> Option<String> {
         let now = clock::now();
         if now < self.next_check_time {
             return None;
@@ -62,8 +62,8 @@ impl WrongGpuCheck {
         self.next_check_time = now.after(self.check_interval);
         self.check_interval = (self.check_interval * 2).min(CHECK_INTERVAL_MAX);
 
-        let (on_reserved_gpus, on_other_gpus): (Vec<_>, Vec<_>) =
-            gpu_processes().into_iter().flatten().partition(|process| process.gpu & self.reserved_gpu_mask != 0);
+        let (on_reserved_gpus, on_other_gpus): (Vec<GpuProcess>, Vec<GpuProcess>) =
+            gpu_processes.iter().partition(|process| process.gpu & self.reserved_gpu_mask != 0);
         let members: Vec<Stat> = job.list_job_processes().collect();
         self.has_run_container_engine |= members.iter().any(|member| containers::is_engine(&member.comm));
 
@@ -79,6 +79,7 @@ impl WrongGpuCheck {
         }
 
         if !self.has_reported_intruder
+            && !self.is_share
             && let Some(intruder) =
                 on_reserved_gpus.iter().find_map(|process| self.describe_intruder(process, &members))
         {
@@ -153,14 +154,16 @@ fn check_apptainer(member: &Stat, members: &[Stat]) -> Option<String> {
 }
 
 fn check_member(member: &Stat, on_other_gpus: &[GpuProcess]) -> Option<String> {
+    let environment = read_process_file(member, "environ").unwrap_or_default();
+    let selector = gpu_selection(&environment).map_or("CUDA_VISIBLE_DEVICES", |(name, _)| name);
     let misuse = if on_other_gpus.iter().any(|process| process.pid.cast_signed() == member.pid) {
         "computes on".to_owned()
     } else {
-        format!("has {}, which selects", find_unreserved_gpu_setting(&read_process_file(member, "environ")?)?)
+        format!("has {}, which selects", find_unreserved_gpu_setting(&environment)?)
     };
     Some(format!(
-        "process {} ({}) {misuse} a GPU outside this job's reservation, which another job may be using. Do not change the \
-         variable that selects GPUs: the reserved ones are numbered from 0.",
+        "process {} ({}) {misuse} a GPU outside this job's reservation, which another job may be using. Remove the line \
+         that sets {selector}: peermon has already selected the job's GPUs.",
         member.pid,
         member.comm.escape_debug(),
     ))

@@ -21,6 +21,7 @@ use super::variables::{self, LauncherFiles};
 use super::{HelperCommand, HelperStatus, MpiHost, MpiLayout};
 use crate::cli::exit::Exit;
 use crate::cli::render::fold::fold_with_domains;
+use crate::jobs::own_variables;
 use crate::jobs::{frames, sweep};
 use crate::launch::gpu_env::is_gpu_selector;
 use crate::launch::ssh::command::EXIT_SSH_FAILED;
@@ -104,7 +105,7 @@ impl MpiServer {
                 mpich_hosts: &path.join(MPICH_HOST_FILE),
             },
         );
-        command.envs(variables::with_copies(launcher_variables));
+        command.envs(own_variables::with_copies(launcher_variables));
     }
 
     /// Returns the command to send to another host, if any. An error must end the job, because MPICH would wait forever.

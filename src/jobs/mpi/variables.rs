@@ -1,16 +1,13 @@
 //! The variables that `--mpi` sets. Each MPI ignores those of the others, so nothing needs to detect which is in use.
 
 use std::ffi::{OsStr, OsString};
+use std::fs;
 use std::net::IpAddr;
 use std::path::Path;
-use std::{env, fs};
 
 use super::MpiLayout;
 use crate::launch::mpi::{MpiSettings, covering_subnets};
 use crate::os::net::addresses::{find_local_address, local_addresses};
-
-/// Each variable that `--mpi` sets has a copy with this prefix, so that a job submitted from this one can omit it.
-const COPY_PREFIX: &str = "PEERMON_JOB_MPI_";
 
 /// Has an entry for each RDMA device, of InfiniBand or Ethernet.
 const RDMA_DEVICES_DIR: &str = "/sys/class/infiniband";
@@ -84,20 +81,4 @@ pub(crate) fn for_network(layout: &MpiLayout, address: IpAddr, settings: &MpiSet
         variables.push(("UCX_NET_DEVICES".into(), local.interface.into()));
     }
     variables
-}
-
-/// Adds the copy by which [`is_from_enclosing_job`] recognises each of these variables.
-pub(crate) fn with_copies(mut variables: Vec<(OsString, OsString)>) -> Vec<(OsString, OsString)> {
-    let copies: Vec<_> = variables.iter().map(|(name, value)| (name_of_copy(name), value.clone())).collect();
-    variables.extend(copies);
-    variables
-}
-
-/// Whether this process runs in an MPI job that has given the variable this value.
-pub(crate) fn is_from_enclosing_job(name: &OsStr, value: &OsStr) -> bool {
-    env::var_os(name_of_copy(name)).is_some_and(|copy| copy == value)
-}
-
-fn name_of_copy(name: &OsStr) -> OsString {
-    [COPY_PREFIX.as_ref(), name].join(OsStr::new(""))
 }

@@ -180,6 +180,9 @@ pub(crate) struct ResourceUsage {
     /// The most memory of all processes together. It is missing for a job that ended before its first sample.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peak_total_memory_bytes: Option<u64>,
+    /// The most memory that the job was seen to use on any one GPU.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub peak_gpu_memory_bytes: Option<u64>,
 }
 
 impl ResourceUsage {
@@ -190,6 +193,7 @@ impl ResourceUsage {
             cpu_millis: self.cpu_millis.saturating_add(other.cpu_millis),
             peak_memory_bytes: self.peak_memory_bytes.max(other.peak_memory_bytes),
             peak_total_memory_bytes: totals.map(|(own, other)| own.saturating_add(other)),
+            peak_gpu_memory_bytes: self.peak_gpu_memory_bytes.max(other.peak_gpu_memory_bytes),
         }
     }
 }

@@ -166,11 +166,10 @@ pub(crate) struct ReservationRequester {
 
 impl ReservationRequester {
     pub fn new(gpus: Option<&GpuRequest>, wait_limit: WaitLimit, purpose: ReservationPurpose) -> Self {
-        let gpu_count = gpus.map_or(0, |request| u8::try_from(request.count).unwrap_or(u8::MAX));
         let job = JobRequest {
             id: JobId::from_random(entropy::random_u64()),
             label: String::new(),
-            resources: Resources { gpus: gpu_count, ..Resources::default() },
+            resources: gpus.map_or_default(GpuRequest::resources),
             min_free_memory_mib: 0,
             hosts: 1,
             time_limit_seconds: None,

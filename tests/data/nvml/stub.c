@@ -22,7 +22,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { MOST = 64, NAMED_MAX = 8, FIELDS = 256, SUCCESS = 0, INVALID = 2, NOT_SUPPORTED = 3, NOT_FOUND = 6, TOO_SMALL = 7, NO_FUNCTION = 13, LOST = 15, MISMATCH = 18, UNKNOWN = 999 };
+enum { MOST = 64, NAMED_MAX = 16, FIELDS = 256, SUCCESS = 0, INVALID = 2, NOT_SUPPORTED = 3, NOT_FOUND = 6, TOO_SMALL = 7, NO_FUNCTION = 13, LOST = 15, MISMATCH = 18, UNKNOWN = 999 };
 
 typedef struct { char type[4], name[96]; unsigned pid; unsigned long long mib; } named_process;
 typedef struct { unsigned id, scope; long long time, latency; int type, result; unsigned long long value; } field;

@@ -13,6 +13,7 @@ mod differences;
 mod dispatch;
 mod endings;
 mod full_home;
+mod gpu_shares;
 mod holder;
 mod job_commands;
 mod kerberos;

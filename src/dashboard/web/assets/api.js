@@ -70,6 +70,7 @@
  * @property {string[]} hosts
  * @property {number} host_count
  * @property {number} gpus
+ * @property {number | null} gpu_share_bytes
  * @property {number} cpus
  * @property {number} memory_bytes
  * @property {number} age_seconds
@@ -83,7 +84,8 @@
  * @property {string | null} user Null for all users whose names are hidden.
  * @property {number} running
  * @property {number} waiting
- * @property {number} gpus
+ * @property {number} gpus Whole GPUs.
+ * @property {number} gpu_share_bytes
  * @property {number} cpus
  * @property {number} memory_bytes
  * @property {number} gpus_waiting

@@ -14,8 +14,9 @@ const HIDDEN_USER = "(hidden)";
 const userName = ({ user }) => user ?? HIDDEN_USER;
 
 /** @param {Job} job */
-function resources({ gpus, cpus, memory_bytes }) {
-  const parts = [gpus && plural(gpus, "GPU"), cpus && plural(cpus, "CPU"), memory_bytes && bytes(memory_bytes)];
+function resources({ gpus, gpu_share_bytes, cpus, memory_bytes }) {
+  const gpuPart = gpu_share_bytes ? `${bytes(gpu_share_bytes)} of a GPU` : gpus && plural(gpus, "GPU");
+  const parts = [gpuPart, cpus && plural(cpus, "CPU"), memory_bytes && bytes(memory_bytes)];
   return parts.filter(Boolean).join(", ") || UNKNOWN;
 }
 
@@ -92,6 +93,7 @@ const TOTALS_COLUMNS = [
   { id: "total-user", title: "User", value: (user) => user.user, cell: userName },
   totalsColumn("running", "Running"),
   totalsColumn("gpus", "GPUs"),
+  { ...totalsColumn("gpu_share_bytes", "GPU shares", bytes), shownIf: (user) => user.gpu_share_bytes },
   { ...totalsColumn("cpus", "CPUs"), shownIf: (user) => user.cpus },
   { ...totalsColumn("memory_bytes", "Memory", bytes), shownIf: (user) => user.memory_bytes },
   totalsColumn("waiting", "Waiting"),

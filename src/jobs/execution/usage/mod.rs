@@ -7,9 +7,10 @@ mod pace;
 pub mod published;
 mod sample;
 
+use std::fs::File;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::thread;
 use std::time::Duration;
+use std::{process, thread};
 
 use nix::sys::signal::kill;
 use nix::time::ClockId;
@@ -20,11 +21,11 @@ use super::channel::warn;
 use super::descendants::{ProcessTree, reaped_usage};
 use crate::jobs::records::ResourceUsage;
 use crate::jobs::ticket::ReservationTicket;
-use crate::model::job::Resources;
+use crate::model::job::{JobId, Resources};
 use crate::os::{clock, threads};
 use excess::ExcessCheck;
 use pace::{Pace, STEADY_PAUSE};
-use published::{MemoryFile, MemoryUse};
+use published::{GpuFindings, MemoryFile, MemoryUse};
 use sample::{LARGE_PROCESS_BYTES, Sample};
 
 /// The shortest pause before a sample. A shorter job is never measured.
@@ -45,12 +46,16 @@ pub(super) struct UsageMonitor {
     tree: ProcessTree,
     reserved: Resources,
     findings: Arc<Mutex<Findings>>,
+    /// The job, and the file to which its holder writes.
+    gpu_file: Option<(JobId, Arc<File>)>,
 }
 
 impl UsageMonitor {
     pub fn start(tree: ProcessTree, ticket: Option<ReservationTicket>) -> Self {
         let reserved = ticket.as_ref().map(ReservationTicket::resources).unwrap_or_default();
-        let monitor = Self { tree, reserved, findings: Arc::default() };
+        let create_gpu_file = |id| Some((id, Arc::new(GpuFindings::create_file(id).ok()?)));
+        let gpu_file = ticket.as_ref().map(ReservationTicket::job_id).and_then(create_gpu_file);
+        let monitor = Self { tree, reserved, findings: Arc::default(), gpu_file };
         let shared = monitor.clone();
         threads::spawn(move || shared.keep_sampling(ticket.as_ref()));
         monitor
@@ -61,7 +66,11 @@ impl UsageMonitor {
         let usage = reaped_usage()?;
         // The kernel knows a single process's peak even if it fell between two samples.
         let peak_total_memory_bytes = self.findings().peak_bytes.map(|bytes| bytes.max(usage.peak_memory_bytes));
-        Some(ResourceUsage { peak_total_memory_bytes, ..usage })
+        Some(ResourceUsage { peak_total_memory_bytes, peak_gpu_memory_bytes: self.gpu_findings().peak_bytes, ..usage })
+    }
+
+    pub fn gpu_findings(&self) -> GpuFindings {
+        self.gpu_file.as_ref().map_or_default(|(id, _)| GpuFindings::read(*id, process::id()))
     }
 
     /// Whether the job has reserved memory, and is known to have used more.
@@ -138,7 +147,7 @@ impl UsageMonitor {
         let peak_bytes = findings.peak_bytes.unwrap_or(0).max(current_bytes);
         findings.peak_bytes = Some(peak_bytes);
         if let Some(file) = file {
-            let _ = file.write(MemoryUse { current_bytes, peak_bytes });
+            let _ = file.write(MemoryUse { current_bytes, peak_bytes, peak_gpu_bytes: None });
         }
     }
 

@@ -70,6 +70,10 @@ class Job:
         return int(self.options[self.options.index(option) + 1]) if option in self.options else default
 
     @property
+    def is_share(self) -> bool:
+        return "share:24G" in self.options
+
+    @property
     def host_count(self):
         return self.count_of("-n", 1)
 
@@ -227,8 +231,9 @@ def shared_reservations(history):
     runs = [run for job in history.jobs.values() for run in job.runs if is_protected(run)]
     for run in runs:
         present = [other for other in runs if other.host == run.host and other.start <= run.start <= other.last]
-        for other in present:
-            if other is not run and other.gpus & run.gpus:
+        neighbours = [other for other in present if other is not run and other.gpus & run.gpus]
+        if not (len(neighbours) == 1 and run.job.is_share and neighbours[0].job.is_share):
+            for other in neighbours:
                 yield [other.job, run.job], f"both had GPU {min(other.gpus & run.gpus)} of node{run.host}"
         cpus = sum(other.cpus for other in present)
         if run.cpus and cpus > CPUS_PER_HOST:
@@ -341,7 +346,7 @@ def had_no_usable_host(history, job):
     """Whether a host lacked the program or peermon, and too few others could be asked. That looks like a mistyped command."""
     rejections = ["no_program", "no_peermon"]
     outages = ["power", "partition", "sshd", "daemon"]
-    hosts = [host for host, gpus in GPUS.items() if gpus >= job.count_of("--gpu", 0)]
+    hosts = [host for host, gpus in GPUS.items() if job.is_share or gpus >= job.count_of("--gpu", 0)]
     is_isolated = history.had(outages, [job.origin], job.ended - LEAD_SECONDS, job.ended)
     usable = [
         host

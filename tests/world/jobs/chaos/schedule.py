@@ -9,6 +9,8 @@ WORKERS = [3, 4, 5]
 DISKS = ["/mnt/project", "/mnt/project", "/home/ada", "/home/bob", "/home/cy"]
 ROLES = ["daemon", "sensor", "caller", "runner", "launch", "holder", "supervisor", "ssh"]
 REQUESTS = ["--gpu 1"] * 6 + ["--gpu 2", "--gpu 1 --cpus 2", "--cpus 3", "--cpus 2", "", "-n 2 --gpu 1", "-n 2"]
+# Two of these fit a GPU of the lab, and three do not.
+REQUESTS += ["--gpu share:24G"] * 4
 JOB_COUNT = 36
 DURATION = 40_000
 

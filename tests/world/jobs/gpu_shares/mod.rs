@@ -1,0 +1,64 @@
+//! Two users share GPUs, and a job that takes what is not its own is killed. The scripts are the functions of
+//! `scenarios.bash`, and `driver.py` stands in for the GPUs' driver.
+
+use crate::skip;
+
+const DRIVERS: [&str; 3] = ["nvml", "smi", "kfd"];
+
+#[track_caller]
+fn run(scenario: &str) {
+    if skip::unless_installed(&["/usr/bin/cc"]) {
+        return;
+    }
+    let files = [("driver.py", include_str!("driver.py")), ("stub.c", include_str!("../../../data/nvml/stub.c"))];
+    let files = files.map(|(name, text)| format!("cat >/tmp/{name} <<'END_OF_FILE'\n{text}END_OF_FILE\n"));
+    let functions = concat!(include_str!("../amounts.bash"), include_str!("scenarios.bash"));
+    super::lab::run(&format!("{}{functions}{scenario}", files.concat()));
+}
+
+#[test]
+fn eight_shares_fill_a_gpu() {
+    run("start_gpu_lab nvml 2; eight_shares_fill_a_gpu");
+}
+
+#[test]
+fn whole_job_ends_a_sweep_of_shares() {
+    run("start_gpu_lab nvml 1; whole_job_ends_a_sweep_of_shares");
+}
+
+#[test]
+fn frameworks_are_capped() {
+    run("start_gpu_lab nvml 1; frameworks_are_capped");
+}
+
+#[test]
+fn job_that_exceeds_its_share_is_killed() {
+    for driver in DRIVERS {
+        run(&format!("start_gpu_lab {driver} 1; job_that_exceeds_its_share_is_killed"));
+    }
+}
+
+#[test]
+fn job_on_another_users_gpu_is_killed() {
+    run("start_gpu_lab nvml 3; job_on_another_users_gpu_is_killed");
+}
+
+#[test]
+fn nothing_is_killed_on_a_guess() {
+    run("start_gpu_lab nvml 2; nothing_is_killed_on_a_guess");
+}
+
+#[test]
+fn logins_and_workers_have_shares() {
+    run("start_gpu_lab nvml 1; logins_and_workers_have_shares");
+}
+
+#[test]
+fn job_without_a_gpu_sees_none() {
+    run("start_gpu_lab nvml 1; job_without_a_gpu_sees_none");
+}
+
+#[test]
+fn shares_keep_another_network_out() {
+    run("start_gpu_lab nvml 1; shares_keep_another_network_out");
+}
