@@ -69,22 +69,16 @@ pub(crate) struct JobSpec {
     pub nice: u8,
     pub role: JobRole,
     /// The caller's [`PROTOCOL_VERSION`].
-    #[serde(default)]
     pub version: u8,
-    #[serde(default)]
     pub process: Option<ProcessSettings>,
-    #[serde(default)]
     pub terminal: Option<TerminalSpec>,
     /// The daemon to ask for the host's GPUs, which are then hidden from the job. 3.1.0 hides only the reserved ones.
     #[serde(rename = "hide_reserved_gpus")]
     pub hide_gpus: Option<DaemonLocator>,
     /// The reservation of a job without GPUs. One field would do for both tickets, but released versions send two.
-    #[serde(default)]
     pub ticket_without_gpus: Option<ReservationTicket>,
-    #[serde(default)]
     pub detachment: Option<Detachment>,
     /// Set if a quick failure of the job counts against its host.
-    #[serde(default)]
     pub sweep: Option<SweepJob>,
     /// What the command would run on the caller's host.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -295,7 +289,6 @@ pub(crate) enum JobEnd {
         /// How the last of them failed, or empty.
         cause: String,
         retry_in: Duration,
-        #[serde(default)]
         blame: Blame,
     },
 }

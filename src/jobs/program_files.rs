@@ -60,10 +60,10 @@ pub(crate) struct ProgramFile {
     target: OsString,
     /// The size and CRC-32 of a readable file that a user has installed.
     contents: Option<(u64, u32)>,
-    /// Older supervisors ignore it, and only warn.
+    /// Without one, a difference causes only a warning.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     requirement: Option<Requirement>,
-    /// The checksums of a script as it was submitted and as it is now. Releases up to 3.0.0 use only `contents`.
+    /// The checksums of a script as it was submitted and as it is now.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     versions: Vec<String>,
 }
@@ -163,12 +163,7 @@ impl ProgramFile {
             }
             Requirement::NoSystemProgram => None,
             Requirement::SameContents => {
-                let is_accepted = if submitted.versions.is_empty() {
-                    self.contents? == submitted.contents?
-                } else {
-                    submitted.versions.contains(&self.checksum()?)
-                };
-                if is_accepted { None } else { Some(self.describe_other_contents()) }
+                (!submitted.versions.contains(&self.checksum()?)).then(|| self.describe_other_contents())
             }
         }
     }

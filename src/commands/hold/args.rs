@@ -102,11 +102,6 @@ pub enum HoldStep {
         /// Its arguments
         arguments: Vec<OsString>,
     },
-    /// The same as watch
-    Detach {
-        /// The job's id, for the process list
-        id: String,
-    },
     /// Replace a holder if it is killed
     Standby {
         /// The job's id, for the process list

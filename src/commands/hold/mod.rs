@@ -3,8 +3,7 @@
 //! Each *step* is a subcommand that runs one kind of helper. The main ones are:
 //!
 //! - the *supervisor*, which runs a job's command on its host and relays its streams;
-//! - the *holder* (`Watch`, `Detach`), which renews the job's reservation, and a *standby* that replaces it if it is
-//!   killed;
+//! - the *holder* (`Watch`), which renews the job's reservation, and a *standby* that replaces it if it is killed;
 //! - the *runner*, which serves the queue of detached jobs, and a *launch* for each job that it tries to start.
 //!
 //! `Shell`, `Login` and `Terminal` replace this process with another program, so they return only on failure.
@@ -73,7 +72,7 @@ fn dispatch(args: &HoldArgs, console: &Console) -> Result<Exit, Box<dyn Error>> 
             return Ok(exit);
         }
         HoldStep::Standby { .. } => standby::replace_holder_when_killed()?,
-        HoldStep::Detach { .. } | HoldStep::Watch { .. } => holder::renew_until_job_ends()?,
+        HoldStep::Watch { .. } => holder::renew_until_job_ends()?,
     }
     Ok(Exit::Success)
 }

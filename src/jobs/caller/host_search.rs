@@ -364,11 +364,8 @@ impl<'a> HostSearch<'a> {
         };
         self.attempts.preferred_host = Some(accepting_host.ok_or_else(give_up)?.id);
 
-        // A host that is too old for `--mpi` still suits the user's other jobs.
-        let lacks_mpi_support = failed.kind == StartFailure::NoPeermon && self.plan.spec.mpi.is_some();
         if let (StartMode::Queued, Some(failure)) = (self.mode(), &failed.status.failure)
             && !failed.concerns_only_this_job
-            && !lacks_mpi_support
         {
             self.avoided_hosts.add(&failed.host, &failure.message, Duration::ZERO, Blame::Suspected);
         }

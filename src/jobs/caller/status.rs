@@ -103,11 +103,7 @@ impl JobStatus {
             JobOutcome::Untrusted(distrust) => distrust.to_failure(host).into(),
             JobOutcome::NoSupervisor => {
                 let hint = "upgrade peermon on that host, or copy this executable to ~/.local/bin there";
-                let requirement = match (&spec.mpi, &spec.detachment) {
-                    (Some(_), _) => " that supports --mpi",
-                    (None, Some(_)) => " that can keep a detached job",
-                    (None, None) => "",
-                };
+                let requirement = if spec.detachment.is_some() { " that can keep a detached job" } else { "" };
                 fail(Exit::Failed, format!("found no current peermon on {host}{requirement}"), hint)
             }
             JobOutcome::NotConnected {

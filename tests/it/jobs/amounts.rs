@@ -97,16 +97,16 @@ fn time_limit_kills_background_processes_after_command_exits() {
 }
 
 #[test]
-fn caller_without_a_version_is_told_to_upgrade() {
+fn caller_with_an_older_version_is_told_to_upgrade() {
     let host = Host::new();
     let text = |text: &str| json!({"Unix": text.as_bytes()});
     let seconds = |seconds: u64| json!({"secs": seconds, "nanos": 0});
-    let first_version_spec = json!({
+    let older_spec = json!({
         "command": [text("sleep"), text("120")], "directory": text("/"), "variables": [], "ticket": null,
-        "lost_after": seconds(300), "grace": seconds(5), "nice": 0, "role": "Single",
+        "lost_after": seconds(300), "grace": seconds(5), "nice": 0, "role": "Single", "version": 2,
     });
     let mut body = Vec::new();
-    ciborium::into_writer(&first_version_spec, &mut body).unwrap();
+    ciborium::into_writer(&older_spec, &mut body).unwrap();
     let frame = [&u32::try_from(body.len()).unwrap().to_be_bytes()[..], &body].concat();
     let mut supervisor = Caller::spawn(host.command("hold supervise").stdin(Stdio::piped()));
     supervisor.process.0.stdin.as_mut().unwrap().write_all(&frame).unwrap();

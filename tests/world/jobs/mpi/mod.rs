@@ -51,11 +51,6 @@ fn firewall_or_dead_host_ends_the_job() {
 }
 
 #[test]
-fn older_host_joins_no_mpi_job() {
-    run(OPEN_MPI, &format!("start_mpi_lab mpicc.openmpi {OPEN_MPI}; check_older_host"));
-}
-
-#[test]
 fn users_take_turns_and_cannot_enter_other_jobs() {
     let script = r#"
 use_system_daemons

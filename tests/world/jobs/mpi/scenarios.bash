@@ -226,22 +226,3 @@ check_dead_host() {
     eventually has_state 2 "$(<id)" lost
     check_all_freed 2
 }
-
-# Host 5 has the probe of 3.0.0, and is the best.
-check_older_host() {
-    printf '%s\n' '#!/bin/sh' '[ "$2" = protocol ] && exec echo peermon-hold-2.' 'exec /tmp/current "$@"' >/tmp/older
-    chmod +x /tmp/older
-    cp /mnt/peermon /tmp/current
-    on 5 mount --bind /tmp/older /mnt/peermon
-    for host in 3 4; do set_load $host 1; done
-    eventually has_hosts 2 --where 'load > 0.5'
-
-    same "$(counted mpi -n 2 -- mpirun ./report)" $'1 2 node3\n1 2 node4'
-    exits 125 'no current peermon on node5 that supports --mpi' mpi -n 3 -- touch ran
-    test ! -e ran
-    submit --mpi -n 2 -- mpirun ./report </dev/null >id
-    ends_with 0 "$(<id)"
-    # Open MPI warns if it loses a harmless race with any agent.
-    same "$(grep -v setpgid "peermon-$(<id).out" | sort)" $'2 node3\n2 node4'
-    same "$(on 2 peermon run --where 'name == node5' -- hostname </dev/null)" node5
-}
