@@ -25,17 +25,17 @@ has_ended() { [ "$(find /home/$1/.local/state -name end.json | wc -l)" = $2 ] ||
 for count in {1..200}; do ! has_ended cy 100 || break; done
 eventually has_ended bob 1
 grep -v bert /tmp/morning >/tmp/carol
-grep -v seed /tmp/morning >/tmp/bob
+grep -v fit /tmp/morning >/tmp/bob
 session cy 5 /tmp/carol >screen
 grep 'avoiding node3.*python exited with status 1' screen
 test "$(sed -n 's/^100 jobs:.* \([0-9]*\) done.*/\1/p' screen)" -ge 90
 grep -q 'failed .* cat: data/set: No such file' screen
-grep -q '^==> .* seed[0-9]* <==' screen
+grep -q '^==> .* fit <==' screen
 cy() { login cy "$1" /mnt/peermon "${@:2}"; }
 # A trial of the broken host may fail one of the reruns.
-succeeds_or_reruns() { cy 5 wait --timeout 100 'seed*' || { cy 5 rerun 'seed*' --exclude node3 && false; }; }
+succeeds_or_reruns() { cy 5 wait --timeout 100 fit || { cy 5 rerun fit --failed --exclude node3 && false; }; }
 eventually succeeds_or_reruns
-same "$(cy 5 jobs 'seed*' | grep -c ' done ')" 100
+same "$(cy 5 jobs fit | grep -c ' done ')" 100
 session bob 5 /tmp/bob >screen
 grep -q '^trained' screen
 omits avoiding cat screen

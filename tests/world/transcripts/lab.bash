@@ -20,11 +20,15 @@ run_on_terminal() {
     same $status "${EXPECTED_STATUS-0}"
 }
 
-# Runs three jobs, of which the second fails.
+# Runs three jobs, of which the second fails, and leaves a share on node3.
 run_sweep() {
     local seed
     for seed in 1 2 3; do
-        peermon run --detach --gpu 1 --name "seed$seed" -- python train.py --seed "$seed"
+        peermon run --detach --gpu share:8G --name fit -- python train.py --seed "$seed"
     done
-    exits 1 failed peermon wait 'seed*'
+    exits 1 failed peermon wait fit
+    eventually free_gpus 4
+    peermon run --detach --gpu share:8G --exclude node4 -- sleep 60
+    eventually all_gpus note 'None shared, 56G left' node3
+    eventually free_gpus 3
 }
