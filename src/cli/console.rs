@@ -124,7 +124,7 @@ impl Console {
 pub fn install_panic_hook() {
     panic::set_hook(Box::new(|panic| {
         let location =
-            panic.location().map_or(String::new(), |location| format!(" ({}:{})", location.file(), location.line()));
+            panic.location().map_or_default(|location| format!(" ({}:{})", location.file(), location.line()));
         let payload = panic.payload();
         let text = payload.downcast_ref::<&str>().copied();
         let message = text.or_else(|| payload.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message");
@@ -149,7 +149,7 @@ fn write_diagnostic(severity: Severity, message: &str, hint: Option<&str>) {
 fn format_diagnostic(priority: &str, message: &str, hint: Option<&str>) -> String {
     let hint = hint
         .filter(|hint| !hint.is_empty())
-        .map_or(String::new(), |hint| format!("{priority}hint: {}\n", escape_to_one_line(hint)));
+        .map_or_default(|hint| format!("{priority}hint: {}\n", escape_to_one_line(hint)));
     let lines: Vec<String> = message.split(CONTINUATION_LINE_PREFIX).map(escape_to_one_line).collect();
     // The journal needs the priority on every line, so insert it between the prefix's newline and its indentation.
     let text = lines.join(&format!("{}{priority}{}", &CONTINUATION_LINE_PREFIX[..1], &CONTINUATION_LINE_PREFIX[1..]));

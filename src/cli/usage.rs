@@ -52,7 +52,7 @@ fn usage_failure(error: &Error, command: &Command, path: &str) -> Failure {
         ErrorKind::InvalidValue if value.is_empty() => format!("a value is missing after {argument}"),
         ErrorKind::InvalidValue => format!("invalid value '{value}' for {argument}"),
         ErrorKind::ValueValidation => {
-            let reason = std::error::Error::source(error).map_or(String::new(), ToString::to_string);
+            let reason = std::error::Error::source(error).map_or_default(ToString::to_string);
             // A positional argument has only a placeholder, such as [HOST]..., which the user did not type.
             let option = if argument.starts_with('-') { format!(" ({argument})") } else { String::new() };
             // A multi-line error already quotes the value, with a marker under the error.

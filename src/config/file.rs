@@ -403,7 +403,7 @@ fn unknown_keys(root: &DeTable<'_>) -> Vec<(usize, String)> {
             return;
         }
         let suggestion =
-            closest_match(&excerpt(key), known_keys).map_or(String::new(), |name| format!(" (did you mean '{name}'?)"));
+            closest_match(&excerpt(key), known_keys).map_or_default(|name| format!(" (did you mean '{name}'?)"));
         unknown.push((offset, format!("{message}{suggestion}")));
     };
 

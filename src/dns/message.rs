@@ -435,6 +435,8 @@ fn error_for_rcode(code: Rcode, zone: &Zone, server: SocketAddr) -> DnsError {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use domain::tsig::{Key, ServerTransaction};
     use proptest::prelude::*;
 
@@ -562,7 +564,7 @@ mod tests {
         let mut response = Message::from_octets(query_and_response().1).unwrap();
         response.header_mut().set_aa(false);
         let result = read_address_records(&response, &owner(), server(), &mut AddressRecordSets::default());
-        assert!(matches!(result, Err(DnsError::NotAuthoritative { .. })), "{result:?}");
+        assert_matches!(result, Err(DnsError::NotAuthoritative { .. }));
     }
 
     #[test]

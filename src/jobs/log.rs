@@ -157,7 +157,7 @@ pub(crate) fn finish(end: &mut EndRecord) {
         None => None,
     };
     if let Some(remark) = remark {
-        let message_prefix = end.message.take().map_or_else(String::new, |message| message + "; ");
+        let message_prefix = end.message.take().map_or_default(|message| message + "; ");
         end.message = Some(message_prefix + &remark);
     }
 }

@@ -110,7 +110,7 @@ impl JobReport {
 }
 
 fn prepend_message(end: &mut EndRecord, text: &str) {
-    let details = end.message.take().map_or_else(String::new, |message| format!("; {message}"));
+    let details = end.message.take().map_or_default(|message| format!("; {message}"));
     end.message = Some(format!("{text}{details}"));
 }
 

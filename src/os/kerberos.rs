@@ -28,7 +28,7 @@ static HAS_DEFAULT_CACHE: LazyLock<bool> = LazyLock::new(has_default_cache);
 const CACHE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// `kinit` tries each KDC several times.
-const RENEWAL_TIMEOUT: Duration = Duration::from_secs(120);
+const RENEWAL_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// When `klist` last timed out, by its arguments. A command looks at its ticket several times, but should wait only once.
 static LISTING_TIMEOUTS: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());

@@ -49,7 +49,7 @@ pub fn same_user_prefix() -> &'static str {
 #[must_use]
 pub fn mkdir_command_prefix(file: &Path, sudo: &str) -> String {
     let missing_dir = file.parent().filter(|dir| !dir.is_empty() && !dir.exists());
-    missing_dir.map_or_else(String::new, |dir| format!("{sudo}mkdir -p {} && ", quote_path(dir)))
+    missing_dir.map_or_default(|dir| format!("{sudo}mkdir -p {} && ", quote_path(dir)))
 }
 
 /// The command that appends `word` to `file` as a line, in the file's encoding. `word` is not quoted, so it must be

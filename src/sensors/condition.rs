@@ -7,7 +7,7 @@ use super::machine::{LocalMachine, read};
 use crate::model::Timestamp;
 
 /// A machine counts as throttled for this long after the last event, because temperature fluctuates during a job.
-const THROTTLED_STATE_DURATION: Duration = Duration::from_secs(300);
+const THROTTLED_STATE_DURATION: Duration = Duration::from_mins(5);
 
 /// A CPU counts as slowed if it was throttled for more than this share of the time between two readings. A healthy CPU
 /// in turbo mode also touches its limit, but only for milliseconds.

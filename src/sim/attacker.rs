@@ -147,6 +147,6 @@ impl Fleet {
     /// The peers whose metadata a host has stored, including the unverified ones, which it does not list.
     #[must_use]
     pub fn stored_members(&self, host: usize) -> Vec<Member> {
-        self.hosts[host].daemon.as_ref().map_or_else(Vec::new, |daemon| daemon.node().members())
+        self.hosts[host].daemon.as_ref().map_or_default(|daemon| daemon.node().members())
     }
 }

@@ -238,6 +238,7 @@ impl SshTransport {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::fs;
     use std::process::Command;
     use std::time::Instant;
@@ -282,7 +283,7 @@ mod tests {
         let start = Instant::now();
         let result = transport
             .send(&"node1".parse().unwrap(), &RemoteRequest::new(&AgentRequest::Purge, Duration::from_millis(300)));
-        assert!(matches!(result, Err(HostError::Timeout(_))), "{result:?}");
+        assert_matches!(result, Err(HostError::Timeout(_)));
         assert!(start.elapsed() < Duration::from_secs(20), "{:?}", start.elapsed());
     }
 

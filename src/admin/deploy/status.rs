@@ -71,7 +71,7 @@ pub(crate) fn run(ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> 
             rows.len(),
             isolated_hosts.join(", ")
         );
-        let port = network.client_port().map_or_else(String::new, |port| format!(" -p {port}"));
+        let port = network.client_port().map_or_default(|port| format!(" -p {port}"));
         let hint = format!("run 'peermon doctor{port}' on {} to check for a firewall", isolated_hosts[0]);
         return Err(Failure::new(Exit::Partial, message, hint));
     }

@@ -26,7 +26,7 @@ use crate::os::fs::{atomic_file, nfs, secret};
 use crate::os::process::privileges;
 
 /// Longest wait for another `peermon net`; deploying hundreds of hosts takes minutes.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(300);
+const LOCK_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -36,7 +36,7 @@ use crate::config::ssh_hosts::{SSH_HOSTS_MAX, SshHost};
 use crate::os::shell;
 
 /// Timeout for a session that may copy the executable: about a minute at 1 Mbit/s, plus the daemon's startup.
-pub(super) const START_TIMEOUT: Duration = Duration::from_secs(180);
+pub(super) const START_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Convergence normally takes a second or two; this allows for packet loss and busy hosts.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(20);

@@ -62,7 +62,7 @@ pub(crate) fn check_daemon(input: &DoctorInput) -> Finding {
 }
 
 fn missing_deployed_daemon_finding(input: &DoctorInput) -> Finding {
-    let log = last_logged_error(input).map_or(String::new(), |line| format!("; last error in the log: {line}"));
+    let log = last_logged_error(input).map_or_default(|line| format!("; last error in the log: {line}"));
     DoctorCheck::Daemon.fail(
         format!("no daemon answers at client port {}{log}", input.client_port()),
         "run peermon net up on the machine where you created the network",
@@ -223,7 +223,7 @@ fn diagnose_missing_daemon(input: &DoctorInput, symptom: &str) -> Finding {
         return port_conflict_finding(symptom, &socket);
     }
 
-    let log = last_logged_error(input).map_or(String::new(), |line| format!("; last error in the log: {line}"));
+    let log = last_logged_error(input).map_or_default(|line| format!("; last error in the log: {line}"));
     match unit_state(input.daemon_scope) {
         SystemdUnitState::Unknown => {
             let start_command = match input.daemon_scope {

@@ -90,7 +90,7 @@ fn evaluate_duplicate_hosts(has_duplicate: bool, hosts: &[HostView]) -> Finding 
 
     if let Some((name, duplicates)) = hosts_by_name.iter().find(|(_, duplicates)| has_distinct_addresses(duplicates)) {
         let endpoints: Vec<String> = duplicates.iter().map(|host| format_endpoint(host)).collect();
-        let last_address = duplicates.last().map_or(String::new(), |host| host.address.to_string());
+        let last_address = duplicates.last().map_or_default(|host| host.address.to_string());
         return DoctorCheck::Duplicates.fail(
             format!("{} hosts are called {name} ({}): work may be sent to the wrong one", duplicates.len(), abbreviated_list(&endpoints)),
             format!(
@@ -189,7 +189,7 @@ fn evaluate_versions_and_intervals(hosts: &[HostView], intervals: &[IntervalInUs
     let version = versions.keys().next().copied().unwrap_or("unknown");
     let interval = intervals
         .first()
-        .map_or(String::new(), |interval| format!(" and report every {} s", f64::from(interval.hundredths) / 100.0));
+        .map_or_default(|interval| format!(" and report every {} s", f64::from(interval.hundredths) / 100.0));
     DoctorCheck::MixedVersions.ok(format!("all hosts run {version}{interval}"))
 }
 

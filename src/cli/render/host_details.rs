@@ -235,5 +235,5 @@ fn describe_eligibility(host: &HostView, ranking: &Ranking<'_>) -> String {
     }
 
     let excluded = ranking.excluded.iter().find(|(other, _)| other.id == host.id);
-    excluded.map_or_else(String::new, |(_, reason)| format!("no: {reason}"))
+    excluded.map_or_default(|(_, reason)| format!("no: {reason}"))
 }

@@ -202,8 +202,8 @@ fn rejected_datagram_rows(
     let mut rows = Vec::new();
     for RejectCount { reason, count, last_sender } in rejects {
         let label = if rows.is_empty() { "refused" } else { "" };
-        let sender = last_sender.map_or(String::new(), |sender| format!(", last from {sender}"));
-        let explanation = explain_rejection(reason).map_or(String::new(), |explanation| format!(": {explanation}"));
+        let sender = last_sender.map_or_default(|sender| format!(", last from {sender}"));
+        let explanation = explain_rejection(reason).map_or_default(|explanation| format!(": {explanation}"));
         rows.push(row(label, &format!("{count} {}{sender}{explanation}", escape_to_ascii(reason))));
     }
     rows

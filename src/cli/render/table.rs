@@ -260,9 +260,7 @@ pub(super) fn cell(field: &Field, host: &HostView) -> Cell {
 fn format_gpu_counts(host: &HostView) -> String {
     match Gpus::from_host(host) {
         None => "?".to_owned(),
-        Some(gpus) if gpus.list.is_empty() => {
-            Gpus::failure_message(host).map_or_else(String::new, |_| "failed".to_owned())
-        }
+        Some(gpus) if gpus.list.is_empty() => Gpus::failure_message(host).map_or_default(|_| "failed".to_owned()),
         Some(Gpus { trouble: Some(fault), .. }) => fault.as_str().to_owned(),
         Some(gpus) => {
             let free = Gpus::free_on(host).map_or("?".to_owned(), |free| free.to_string());

@@ -42,7 +42,7 @@ const DUPLICATE_ID_WINDOW_IN_INTERVALS: u32 = 10;
 
 /// Minimum window for duplicate detection. Two machines at one address are heard alternately, and the unheard one
 /// resumes contact only once it detects isolation.
-const DUPLICATE_ID_WINDOW_MIN: Duration = Duration::from_secs(300);
+const DUPLICATE_ID_WINDOW_MIN: Duration = Duration::from_mins(5);
 
 /// Minimum time between session changes, each of which broadcasts a new metadata record.
 const SESSION_CHANGE_COOLDOWN: Duration = Duration::from_secs(5);

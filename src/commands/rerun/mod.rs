@@ -145,7 +145,7 @@ fn check_state(session: &JobSession, snapshot: &JobSnapshot, job: &Job, is_force
     // Refuse to start a second copy of a job that may be running. If it has already been rerun, `resubmit` reports that
     // instead.
     if may_be_running && !is_forced && session.store.read_rerun(id).is_none() {
-        let note = job.note.as_ref().map_or_else(String::new, |note| format!(": {note}"));
+        let note = job.note.as_ref().map_or_default(|note| format!(": {note}"));
         let message = format!("job {id} is lost, but may still be running{note}");
         return Err(Failure::new(Exit::Failed, message, "use --force to submit it again nevertheless"));
     }

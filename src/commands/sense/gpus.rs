@@ -33,7 +33,7 @@ use crate::sensors::gpu::{self, FreeGpuThresholds, GpuReader, KnownCards};
 const ACTIVE_READING_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The reader exits after this long without a busy GPU or a request.
-const READER_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
+const READER_IDLE_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The time between readings after that.
 const IDLE_READING_INTERVAL: Duration = Duration::from_secs(60);
@@ -50,7 +50,7 @@ const EXTRA_TIMEOUT_PER_GPU: Duration = Duration::from_secs(9);
 
 /// The bounds of the exponential backoff after a reader has failed.
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(60);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(3_600);
+const RETRY_DELAY_MAX: Duration = Duration::from_hours(1);
 
 /// The reader: prints readings until the GPUs have been idle for [`READER_IDLE_TIMEOUT`]. With `exit_if_idle`, one idle
 /// first reading is enough. The supervisor uses that to check idle GPUs once a minute.

@@ -142,7 +142,7 @@ fn host_mistaken_for_pool_error(args: &SshArgs, console: &Console) -> Option<Fai
         return None;
     }
 
-    let user = target.user.as_ref().map_or_else(String::new, |user| format!("{user}@"));
+    let user = target.user.as_ref().map_or_default(|user| format!("{user}@"));
     let hint = format!("use 'ssh {user}{name}' for that host, or omit its name to get the best host");
     Some(Failure::new(Exit::Usage, format_args!("'{name}' is a host, not a pool"), hint))
 }

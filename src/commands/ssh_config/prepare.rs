@@ -301,7 +301,7 @@ fn fetch_key_of_both_addresses(ssh: SshCommand, host: &HostView) -> io::Result<L
 /// How to install a key of this machine on `host`. Without `-i`, ssh-copy-id would copy the agent's keys.
 fn key_advice(ssh: &SshCommand, host: &HostView) -> String {
     let config = ssh.effective_config();
-    let user = config.user.as_ref().map_or_else(String::new, |user| format!("{user}@"));
+    let user = config.user.as_ref().map_or_default(|user| format!("{user}@"));
     let destination = shell::quote(&format!("{user}{}", host.name));
 
     match existing_key(&config) {

@@ -59,6 +59,6 @@ fn version_warning(rejected_traffic: &RejectCount) -> Option<String> {
         "newer_version" | "newer_message" => ("a newer", "if that is one of your hosts, upgrade this one"),
         _ => return None,
     };
-    let sender = rejected_traffic.last_sender.map_or(String::new(), |address| format!(" (last from {address})"));
+    let sender = rejected_traffic.last_sender.map_or_default(|address| format!(" (last from {address})"));
     Some(format!("ignored {} datagrams from {version} peermon{sender}; {advice}", rejected_traffic.count))
 }

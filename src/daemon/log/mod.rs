@@ -176,8 +176,7 @@ impl RejectedDatagramLogger {
         for current in &rejects {
             let new_rejection_count = current.count.saturating_sub(previous_count(&current.reason));
             if new_rejection_count > 0 {
-                let sender_suffix =
-                    current.last_sender.map_or(String::new(), |sender| format!(" (last from {sender})"));
+                let sender_suffix = current.last_sender.map_or_default(|sender| format!(" (last from {sender})"));
                 parts.push(format!("{new_rejection_count} {}{sender_suffix}", current.reason));
             }
         }

@@ -14,7 +14,7 @@ use crate::os::net::netlink::NetworkChangeMonitor;
 const UNCHANGED_SCANS_REQUIRED: u8 = 2;
 
 /// Longest time without a scan, for changes that the kernel does not announce, such as sysctl settings.
-const SCAN_INTERVAL_MAX: Duration = Duration::from_secs(300);
+const SCAN_INTERVAL_MAX: Duration = Duration::from_mins(5);
 
 /// Tracks whether the last scan is still valid. The default value always asks for a scan.
 #[derive(Debug, Default)]

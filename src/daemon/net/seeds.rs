@@ -24,7 +24,7 @@ const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 
 /// Refresh interval when all names resolve and peers are reachable.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
+const REFRESH_INTERVAL: Duration = Duration::from_mins(5);
 
 /// Addresses used per name, enough for a dual-stack host.
 const ADDRESSES_PER_NAME_MAX: usize = 4;

@@ -25,10 +25,10 @@ const BUSY_PERIOD: Duration = Duration::from_secs(30);
 
 /// The time between measurements on an idle host with listed consumers or hidden processes. One program can replace
 /// another there without changing the totals.
-const IDLE_PERIOD: Duration = Duration::from_secs(900);
+const IDLE_PERIOD: Duration = Duration::from_mins(15);
 
 /// How long the last result stays published while measurements fail, as they do on a thrashing host.
-const FAILURE_GRACE_PERIOD: Duration = Duration::from_secs(600);
+const FAILURE_GRACE_PERIOD: Duration = Duration::from_mins(10);
 
 /// Smaller changes cause neither a measurement nor an update of the host metadata.
 const CHANGE_MIN: Usage = Usage { cpu_hundredths: 25, memory_mib: 256 };

@@ -23,13 +23,13 @@ const UPDATE_PERIOD: Duration = Duration::from_secs(5);
 const SHORTAGE_DELAY: Duration = Duration::from_secs(30);
 
 /// How long an overload must last. Ordinary work causes shorter ones.
-const OVERLOAD_DELAY: Duration = Duration::from_secs(300);
+const OVERLOAD_DELAY: Duration = Duration::from_mins(5);
 
 /// How long a reading must be good before its warning ends.
 const RECOVERY_DELAY: Duration = Duration::from_secs(60);
 
 /// An out-of-memory kill counts as a bad reading for this long, so that a series of kills causes one warning.
-const OOM_KILL_DURATION: Duration = Duration::from_secs(240);
+const OOM_KILL_DURATION: Duration = Duration::from_mins(4);
 
 /// Available memory is bad if it is below both of these limits, and good from twice the lower one.
 const LOW_MEMORY_PERCENT: u64 = 3;

@@ -10,7 +10,7 @@ use crate::jobs::records::JobStore;
 use crate::model::job::JobId;
 
 /// A user who returns to the same command later gets its advice again.
-const ADVICE_INTERVAL: Duration = Duration::from_secs(600);
+const ADVICE_INTERVAL: Duration = Duration::from_mins(10);
 
 /// Returns false if this terminal session was recently advised on `topic`.
 pub(crate) fn is_due(topic: impl Hash, job: JobId) -> bool {

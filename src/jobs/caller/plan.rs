@@ -158,7 +158,7 @@ impl JobPlan {
         let (ticket, ticket_without_gpus) = if ticket.has_gpus() { (Some(ticket), None) } else { (None, Some(ticket)) };
 
         let devices = grant.and_then(|grant| SelectedGpus::new(&host, grant.gpu_mask, false));
-        let devices = devices.map_or_else(String::new, |gpus| format!(", {gpus}"));
+        let devices = devices.map_or_default(|gpus| format!(", {gpus}"));
         // A job that reserves no GPU sees none, unless `--env` chooses its GPUs.
         let may_have_gpus = Gpus::from_host_including_unusable(&host).is_none_or(|gpus| !gpus.list.is_empty());
         let should_hide_gpus = may_have_gpus && ticket.is_none() && !self.context.selects_gpus();

@@ -196,7 +196,7 @@ impl DetachedJob {
             let _ = log::mark_gap();
             let result = self.find_store().and_then(|store| store.end(self.record.id, &end));
             if let (true, Err(error)) = (std::mem::take(&mut is_first_attempt), &result) {
-                let code = end.exit_code.map_or_else(String::new, |code| format!(", exit status {code}"));
+                let code = end.exit_code.map_or_default(|code| format!(", exit status {code}"));
                 log::write_notice(&format!("cannot record the job's end ({}{code}) now: {error}", end.state.name()));
             }
             result

@@ -389,7 +389,7 @@ fn describe_error(session: &JobSession, snapshot: &JobSnapshot, word: &str, erro
             session.fetch_daemon_snapshot(JobScope::All).list.jobs.iter().find(|job| job.id == id && !job.is_own)
     {
         let host = job.hosts.first().or(job.origin.as_ref());
-        let hint = host.map_or_else(String::new, |host| format!("root on {host} can show or cancel it"));
+        let hint = host.map_or_default(|host| format!("root on {host} can show or cancel it"));
         return Failure::new(Exit::Refused, format_args!("job {id} belongs to another user"), hint);
     }
 

@@ -123,8 +123,7 @@ impl<'a> JobSession<'a> {
 
     pub fn add_stored_jobs(&self, mut snapshot: JobSnapshot) -> Result<JobSnapshot, Failure> {
         snapshot.add_loaded_records(self.store.load_all().map_err(|error| {
-            let hint = kerberos::describe_unusable_ticket()
-                .map_or_else(String::new, |problem| format!("{problem}; run 'kinit'"));
+            let hint = kerberos::describe_unusable_ticket().map_or_default(|problem| format!("{problem}; run 'kinit'"));
             Failure::new(Exit::Failed, format_args!("cannot read {}: {error}", self.store.path().display()), hint)
         })?);
         Ok(snapshot)

@@ -36,7 +36,7 @@ pub(super) const END_FILE: &str = "end.json";
 pub(super) const RETENTION_SECONDS: u64 = 30 * 24 * 3600;
 
 /// Pruning looks up the age of every record, which is too slow to repeat for each job.
-const PRUNE_INTERVAL: Duration = Duration::from_secs(3600);
+const PRUNE_INTERVAL: Duration = Duration::from_hours(1);
 
 /// Starts the name of a record that is being created or removed.
 const TEMP_DIR_PREFIX: &str = ".scratch-";

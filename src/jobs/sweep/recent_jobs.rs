@@ -92,7 +92,7 @@ impl RecentJobs {
     }
 
     fn file(&self, start: &Start) -> PathBuf {
-        let end = start.failed_at.map_or_else(String::new, |end| format!(".{}", end.as_micros()));
+        let end = start.failed_at.map_or_default(|end| format!(".{}", end.as_micros()));
         let suffix = if start.has_evidence { EVIDENCE_SUFFIX } else { "" };
         self.directory.join(format!("{}.{}{end}{suffix}", self.host, start.started_at.as_micros()))
     }

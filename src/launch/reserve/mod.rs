@@ -45,7 +45,7 @@ use crate::scheduler::reservation::waiter::{BlockReason, Waiter};
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long a job waits for a daemon that does not answer at first. It covers a hang that the service's watchdog ends.
-const DAEMON_RESTART_TIMEOUT: Duration = Duration::from_secs(120);
+const DAEMON_RESTART_TIMEOUT: Duration = Duration::from_mins(2);
 /// The same if nothing shows that a daemon is installed or was running.
 const DAEMON_FIRST_START_TIMEOUT: Duration = Duration::from_secs(10);
 

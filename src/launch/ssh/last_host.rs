@@ -20,7 +20,7 @@ use crate::os::fs::atomic_file;
 use crate::scheduler::placement::find_hosts_by_name;
 
 /// A login this soon after the last one may be a second attempt.
-const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(120);
+const RETRY_INTERVAL_MAX: Duration = Duration::from_mins(2);
 
 /// What `smarterSSH` starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

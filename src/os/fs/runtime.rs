@@ -197,7 +197,7 @@ pub fn listen_tcp(address: std::net::SocketAddr) -> io::Result<std::net::TcpList
 /// How often a detached daemon updates the timestamps of its files. Cleaners of /tmp (systemd-tmpfiles, tmpreaper,
 /// tmpwatch) remove files that are untouched for a day or more. Without the pid file scripts cannot find the daemon,
 /// and without the lock a second daemon would take its socket.
-const FILE_TOUCH_INTERVAL: Duration = Duration::from_secs(3600);
+const FILE_TOUCH_INTERVAL: Duration = Duration::from_hours(1);
 
 /// Periodically touches the files next to `socket`, on a separate thread because the file system may hang.
 pub fn spawn_timestamp_refresh_thread(socket: &Path) {
@@ -245,6 +245,7 @@ impl Drop for PidFile {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::os::unix::fs::symlink;
     use std::os::unix::net::UnixStream;
 
@@ -256,7 +257,7 @@ mod tests {
         drop(UnixListener::bind(dir.path().join("1981.sock")).unwrap()); // Closed, and its file is still there.
         let first = ClientListenSocket::bind_exclusive(dir.path(), "1981", SocketAccess::Private).unwrap();
         let second = ClientListenSocket::bind_exclusive(dir.path(), "1981", SocketAccess::Private);
-        assert!(matches!(second, Err(SocketSetupError::InUse(_))), "{second:?}");
+        assert_matches!(second, Err(SocketSetupError::InUse(_)));
         UnixStream::connect(first.path()).unwrap();
         let path = first.path().to_owned();
         drop(first);
@@ -289,7 +290,7 @@ mod tests {
         ensure_dir(&path, SocketAccess::Private, Some(owner)).unwrap();
 
         let result = ensure_dir(&path, SocketAccess::Private, Some(Account { uid: uid + 1, ..owner }));
-        assert!(matches!(result, Err(SocketSetupError::InsecureDir { .. })), "{result:?}");
+        assert_matches!(result, Err(SocketSetupError::InsecureDir { .. }));
     }
 
     #[test]

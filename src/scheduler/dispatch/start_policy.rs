@@ -38,7 +38,7 @@ const HOLD_FAILURES_MAX: u32 = 5;
 const BRIEF_OUTAGE_MAX: Duration = Duration::from_secs(60);
 
 /// The failures of a host's workers are forgotten this long after its pause, so that it regains its rank.
-const WORKER_FAILURE_EXPIRY: Duration = Duration::from_secs(300);
+const WORKER_FAILURE_EXPIRY: Duration = Duration::from_mins(5);
 
 /// The end of an exclusion that does not end.
 const NEVER: Timestamp = Timestamp::from_micros(i64::MAX);

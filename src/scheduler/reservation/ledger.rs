@@ -45,7 +45,7 @@ use crate::model::reservation::RequestId;
 pub const UNUSED_GRANT_LIFETIME: Duration = Duration::from_secs(30);
 
 /// Time for a holder to arrive: sshd's default `LoginGraceTime`, which bounds a password prompt.
-pub const JOB_START_TIMEOUT: Duration = Duration::from_secs(120);
+pub const JOB_START_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// For this long after the daemon starts, it grants no GPUs, CPUs or memory, so that running jobs can restore their
 /// reservations. Their holders renew every second.

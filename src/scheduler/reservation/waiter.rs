@@ -27,7 +27,7 @@ pub const QUEUED_HOSTS_MAX: usize = 16;
 
 /// Resources stay set aside while the waiter and the host cannot reach each other for this long, because it may have taken
 /// hours to collect them.
-pub const SET_ASIDE_INACTIVITY_TIMEOUT: Duration = Duration::from_secs(120);
+pub const SET_ASIDE_INACTIVITY_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// A host that is silent for this long is skipped until the next round.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(250);

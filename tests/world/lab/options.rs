@@ -1,6 +1,7 @@
 //! One test per option of `peermon daemon`. Each checks the flag, the key in peermon.toml, and that the default
 //! behavior differs.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::Read;
@@ -104,7 +105,7 @@ pub fn send_hello(socket: &UdpSocket, target: &str) -> SocketAddr {
     let mut bytes = [0; 2000];
     let (length, source) = retry_on_eintr(|| socket.recv_from(&mut bytes)).unwrap();
     let opened = session.decrypt_incoming(now, source, &bytes[..length]);
-    assert!(matches!(opened, Ok(DecryptedDatagram::Welcome { .. })), "{opened:?}");
+    assert_matches!(opened, Ok(DecryptedDatagram::Welcome { .. }));
     source
 }
 

@@ -45,9 +45,7 @@ pub(super) const METRICS: &[Metric] = &[
     Metric {
         name: "peermon_console",
         help: "1 if the console is in use",
-        samples: |host| {
-            UserPresence::from_host(host).map_or_else(Vec::new, |presence| boolean_sample(presence.console))
-        },
+        samples: |host| UserPresence::from_host(host).map_or_default(|presence| boolean_sample(presence.console)),
     },
     Metric {
         name: "peermon_gpus",

@@ -629,7 +629,7 @@ fn resolve_records(cx: &GossipContext, record_ref: RecordRef) -> Vec<Aged<Record
         DEPARTURE_KIND => cx.roster.departure_of(cx.now, record_ref.id).into_iter().collect(),
         // Send the suspect's last report too. If it arrived later with an understated age, it would look like a
         // refutation.
-        SUSPICION_KIND => cx.roster.suspicion_of(cx.now, record_ref.id).map_or_else(Vec::new, |suspicion| {
+        SUSPICION_KIND => cx.roster.suspicion_of(cx.now, record_ref.id).map_or_default(|suspicion| {
             cx.roster.report_of(cx.now, record_ref.id).into_iter().chain([suspicion]).collect()
         }),
         REPORT_KIND.. => latest_records(),

@@ -19,7 +19,7 @@ use crate::cluster::gossip::failure::reachability::Reachability;
 use crate::cluster::gossip::state::groups;
 
 /// Lifetime of a rank. Ranks expire at staggered times, so a relay lasts about half as long.
-const RELAY_RANK_LIFETIME: Duration = Duration::from_secs(3_600);
+const RELAY_RANK_LIFETIME: Duration = Duration::from_hours(1);
 
 /// A relay has failed if this many members of its group miss our reports within [`MISSED_DELIVERY_WINDOW_IN_INTERVALS`]. A
 /// single complaint may be packet loss.

@@ -53,7 +53,7 @@ const WATCHED_NON_NEIGHBOURS_MAX: usize = 64;
 
 /// A watcher silent for this long, and for over 1.25 T, may be cut off and is pinged instead of sent a heartbeat. The
 /// time is long because, in a cluster with relays, a host hears its watchers only by chance.
-const SILENT_WATCHER_TIMEOUT: Duration = Duration::from_secs(120);
+const SILENT_WATCHER_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// A peer silent for this long is not expected to help, and without helpers a watcher suspects on its own. A
 /// disconnected host considers itself isolated before this time, and then suspects no peer.

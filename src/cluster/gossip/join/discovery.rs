@@ -267,7 +267,7 @@ mod tests {
     use super::*;
     use crate::cluster::gossip::context::fixture::Fixture;
 
-    const HOUR: Duration = Duration::from_secs(3_600);
+    const HOUR: Duration = Duration::from_hours(1);
 
     fn seed() -> SocketAddr {
         ([10, 0, 0, 9], 1288).into()

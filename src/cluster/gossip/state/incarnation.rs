@@ -10,7 +10,7 @@ use crate::model::Timestamp;
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(365 * 86_400);
 
 /// Safety margin, because hosts disagree on where the limit is.
-const INCARNATION_LIMIT_MARGIN: Duration = Duration::from_secs(86_400);
+const INCARNATION_LIMIT_MARGIN: Duration = Duration::from_hours(24);
 
 /// 1 December 2026 as Unix time. An earlier clock is treated as unset and imposes no limit.
 const EARLIEST_VALID_UNIX_SECONDS: u64 = 1_796_083_200;

@@ -54,7 +54,7 @@ pub(crate) fn add_hint(failure: Failure) -> Failure {
     if let Some(tasks) = Tasks::requested_by(&requests)
         && tasks.total > 1
     {
-        let threads = tasks.thread_option(true).map_or_else(String::new, |words| format!(" {}", words.join(" ")));
+        let threads = tasks.thread_option(true).map_or_default(|words| format!(" {}", words.join(" ")));
         hints.push(format!("for MPI, add --mpi{threads}, and start the tasks with {}", tasks.mpirun_command()));
     }
 

@@ -136,7 +136,7 @@ fn add_advice(
     }
 
     for name in &needs.variables {
-        let replacement = variable_replacement(name, tasks).map_or_else(String::new, |text| format!(": use {text}"));
+        let replacement = variable_replacement(name, tasks).map_or_default(|text| format!(": use {text}"));
         advice.notes.push(format!("${name} is not set{replacement}"));
     }
     match needs.srun {

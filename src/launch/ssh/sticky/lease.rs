@@ -21,7 +21,7 @@ use crate::os::process::executable;
 use crate::os::process::identity::ProcessIdentity;
 
 /// How often the time of last use is stored. A killed process cannot store it on exit.
-const RENEW_INTERVAL: Duration = Duration::from_secs(300);
+const RENEW_INTERVAL: Duration = Duration::from_mins(5);
 
 /// Limits of the interval at which the watcher checks its ssh. Young connections are checked more often.
 const SSH_POLL_INTERVAL_MIN: Duration = Duration::from_millis(100);

@@ -132,7 +132,7 @@ impl Filter {
     /// The first condition that `host` fails, with the host's value. Empty if the host matches.
     #[must_use]
     pub fn explain_mismatch(&self, host: &HostView) -> String {
-        self.expression.failing_condition(host).map_or_else(String::new, |part| {
+        self.expression.failing_condition(host).map_or_default(|part| {
             match (part.actual_value(host), part.evaluate(host)) {
                 (Some(value), _) => format!("{} (actual: {value})", part.to_display_string()),
                 (None, None) => format!("{} (not reported)", part.to_display_string()),

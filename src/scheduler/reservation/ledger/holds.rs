@@ -28,7 +28,7 @@ const LATE_HOLDER_PRIORITY_PERIOD: Duration = Duration::from_millis(500);
 
 /// For this long after the daemon starts, a job that is older than the daemon is restored ahead of all waiting
 /// requests.
-const JOB_RESTORE_PERIOD: Duration = Duration::from_secs(120);
+const JOB_RESTORE_PERIOD: Duration = Duration::from_mins(2);
 
 /// While a share is held, each renewal asks for a sample that is at most this old, so that a job that exceeds its share
 /// is found before its neighbours fail.

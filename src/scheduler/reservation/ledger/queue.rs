@@ -15,7 +15,7 @@ use crate::scheduler::reservation::waiter::SET_ASIDE_INACTIVITY_TIMEOUT;
 /// A waiter that is silent for this long is skipped.
 const INACTIVITY_TIMEOUT: Duration = Duration::from_secs(10);
 /// A waiter that is silent for this long loses its position.
-const QUEUE_POSITION_LIFETIME: Duration = Duration::from_secs(900);
+const QUEUE_POSITION_LIFETIME: Duration = Duration::from_mins(15);
 
 /// The limits on entries. A waiter that finds no room joins with a later claim.
 pub(super) const WAITERS_PER_USER_MAX: usize = 256;

@@ -103,7 +103,7 @@ impl SetAsideTimeLimiter {
 mod tests {
     use super::*;
 
-    const HOUR: Duration = Duration::from_secs(3_600);
+    const HOUR: Duration = Duration::from_hours(1);
 
     /// A limiter whose pause has just ended, after `count` requests for the whole host have reached its limit.
     fn limiter_after_timeouts(count: usize) -> SetAsideTimeLimiter {

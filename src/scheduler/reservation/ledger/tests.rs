@@ -15,7 +15,7 @@ use crate::model::job::{
 use crate::model::reservation::{HoldReservationAnswer, HoldReservationRequest, RETRY_SOON_BIT};
 use crate::model::{Claim, ClaimAnswer, NodeId};
 
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);
 const LOGIN_HOST: NodeId = NodeId::from_u64(1);
 const IDLE_HOST: HostSample =
     HostSample { cores: 4, load: 0.3, memory_total_mib: 16_384, memory_available_mib: 15_000 };
