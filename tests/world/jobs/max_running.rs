@@ -19,3 +19,10 @@ eventually test -e second-ran
 "#;
     super::lab::run_on_network(&[include_str!("detached.bash"), script].join("\n"));
 }
+
+#[test]
+fn limited_sweeps_survive_faults() {
+    let functions =
+        [include_str!("amounts.bash"), include_str!("job_commands.bash"), include_str!("limited_sweeps.bash")];
+    super::lab::run_on_network(&format!("{}\nlimited_sweeps_survive_faults", functions.join("\n")));
+}
