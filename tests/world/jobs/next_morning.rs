@@ -204,7 +204,7 @@ fn recipes_of_the_manual_work() {
     let page = read_page("jobs.md");
     let blocks = code_blocks(&page[page.find("## Sweeps").unwrap()..page.find("### Broken hosts").unwrap()]);
     let recipes: Vec<String> = blocks.iter().map(|block| block.lines.join("\n")).collect();
-    assert_eq!(recipes.len(), 3);
+    assert_eq!(recipes.len(), 2);
     run(&format!(
         r#"
 start_ada_network 2
@@ -214,18 +214,16 @@ printf '#!/bin/sh\nPEERMON_CLIENT_PORT=$(hostname | tr -dc 0-9) exec /mnt/peermo
 printf '#!/bin/sh\necho "$*" >sent; cat >>sent\n' >bin/mail
 printf '#!/bin/sh\necho "$* $PEERMON_GPUS" >>runs\n' >bin/python
 chmod +x bin/*
-submit --name seed1 -- ./job 3
+submit --name fit -- ./job 3
 submit --name bert -- ./job
 cat >recipes <<'END'
 {}
 END
 on 2 as_ada env PATH="$PWD/bin:$PATH" bash -e recipes
-pm wait --timeout 100 small
-same "$(grep -c '^small.py --seed [1-8] [01]$' runs) $(cut -d' ' -f4 runs | uniq | wc -l)" '8 1'
 test ! -e sent
 touch finish
 eventually grep -qs '^evaluate.py [01]$' runs
-eventually grep -qs 'seed1 *failed' sent
+eventually grep -qs 'fit *failed' sent
 same "$(head -n 1 sent)" '-s sweep ended ada'
 "#,
         recipes.join("\n")
