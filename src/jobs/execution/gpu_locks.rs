@@ -43,7 +43,7 @@ impl JobGpuLocks {
                 GpuLock::take(*id, GpuLockKind::Job)
             }
         };
-        match ids.iter().map(take_lock).collect() {
+        match reserved_ids(ids, ticket).map(take_lock).collect() {
             Ok(Some(locks)) => (LockOutcome::Locked, Self(locks)),
             Ok(None) => (LockOutcome::Taken, Self::default()),
             Err(_) => (LockOutcome::Failed, Self::default()),
@@ -53,8 +53,13 @@ impl JobGpuLocks {
     /// If taking the locks has failed, the job runs without them, and each renewal tries again.
     pub fn renew(&mut self, ids: &[GpuId], ticket: &ReservationTicket) {
         self.0.iter().for_each(GpuLock::discard_probes);
-        if self.0.len() < ids.len() {
+        if self.0.len() < reserved_ids(ids, ticket).count() {
             *self = Self::take(ids, ticket).1;
         }
     }
+}
+
+/// None is left once the reservation has lapsed.
+fn reserved_ids<'a>(ids: &'a [GpuId], ticket: &ReservationTicket) -> impl Iterator<Item = &'a GpuId> {
+    ids.iter().filter(|id| id.mask() & ticket.devices != 0)
 }

@@ -114,6 +114,7 @@ pub(super) struct ReservationHolderConfig {
     /// stays the same when the GPUs lapse.
     marker: u64,
     daemon: DaemonContact,
+    /// The GPUs that the job was given. They stay the same when their reservation lapses.
     gpu_ids: Vec<GpuId>,
     gpu_allowance: GpuAllowance,
     idle_timeout: Duration,
@@ -419,11 +420,15 @@ impl ReservationHolder {
         ControlFlow::Continue(())
     }
 
-    /// Returns `None` if the daemon is down, or is in another container and so has other process ids.
+    /// Returns `None` if there are none, if the daemon is down, or if its list would be misread. A daemon in another
+    /// container has other process ids, and the GPUs get other slots if one is lost or divided while the job runs.
     fn list_gpu_processes(&self) -> Option<Vec<GpuProcess>> {
         let mut daemon = self.config.daemon.connect()?;
-        let processes = daemon.gpu_processes().ok()?;
-        (processes.is_empty() || daemon.is_on_this_machine().ok()?).then_some(processes)
+        let processes = daemon.gpu_processes().ok().filter(|processes| !processes.is_empty())?;
+
+        let current_ids = daemon.gpu_ids().ok()?;
+        let are_slots_unchanged = self.config.gpu_ids.iter().all(|id| current_ids.contains(id));
+        (are_slots_unchanged && daemon.is_on_this_machine().ok()?).then_some(processes)
     }
 
     /// Records the use, and kills its processes if it is an offence. The supervisor and the user learn of that first,
@@ -481,7 +486,6 @@ impl ReservationHolder {
     fn release(&mut self) {
         // The locks go first, because the daemon may grant the GPUs again at once.
         self.gpu_locks = JobGpuLocks::default();
-        self.config.gpu_ids.clear();
         if let Some(mut daemon) = self.config.daemon.connect() {
             let _ = daemon.release_reservation(self.config.ticket.request);
         }

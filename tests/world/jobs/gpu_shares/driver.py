@@ -1,6 +1,7 @@
 """Stands in for the driver of a host's GPUs: driver.py nvml|smi|kfd PROC_ROOT COUNT.
 
-A process holds memory for as long as it lives and /tmp/allocations/GPU.PID has its size in MiB.
+A process holds memory for as long as it lives and /tmp/allocations/GPU.PID has its size in MiB. nvidia-smi omits
+the first GPU once /tmp/first-gpu-is-lost exists.
 """
 
 import sys
@@ -42,13 +43,15 @@ def write_nvml(gpus):
 
 def write_smi(gpus):
     rows, processes = [], []
+    is_first_lost = Path("/tmp/first-gpu-is-lost").exists()
     for gpu, sizes in enumerate(gpus):
         used = sum(sizes.values())
-        rows.append(f"GPU-{gpu}, A100, {TOTAL_MIB}, {used}, 0, Default, {gpu}, 40, Disabled, {TOTAL_MIB - used}\n")
+        index = gpu - is_first_lost
+        rows.append(f"GPU-{gpu}, A100, {TOTAL_MIB}, {used}, 0, Default, {index}, 40, Disabled, {TOTAL_MIB - used}\n")
         processes += [f"GPU-{gpu}, {pid}\n" for pid in sizes]
         report = (f"Process ID : {pid}\nType : C\nUsed GPU Memory : {mib} MiB\n" for pid, mib in sizes.items())
         write(f"smi/GPU-{gpu}", "".join(report))
-    write("smi/gpus", "".join(rows))
+    write("smi/gpus", "".join(rows[1:] if is_first_lost else rows))
     write("smi/processes", "".join(processes))
 
 

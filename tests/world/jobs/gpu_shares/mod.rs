@@ -62,3 +62,8 @@ fn job_without_a_gpu_sees_none() {
 fn shares_keep_another_network_out() {
     run("start_gpu_lab nvml 1; shares_keep_another_network_out");
 }
+
+#[test]
+fn renumbered_gpus_kill_nothing() {
+    run("start_gpu_lab smi 3; renumbered_gpus_kill_nothing");
+}

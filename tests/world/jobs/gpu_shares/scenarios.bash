@@ -229,3 +229,20 @@ shares_keep_another_network_out() {
     touch "finish.$second"
     cy wait "$whole"
 }
+
+renumbered_gpus_kill_nothing() {
+    local user count=0
+    for user in ada ada bob; do
+        $user run --detach --gpu 1 -- ./allocate 3000
+        eventually allocated $((count += 1))
+    done
+
+    # A new sensor does not know the lost card, so Bob's moves to the slot of Ada's.
+    touch /tmp/first-gpu-is-lost
+    pkill -f 'peermon sense'
+    on 3 peermon sense --proc-root "$LAB_DIR/3" &>>"$LAB_DIR/sensor.log" &
+    disown
+    eventually shows 'node3 +1 .* ada,bob' bob gpus
+    sleep 7
+    running 3
+}
