@@ -5,6 +5,7 @@ use std::fs;
 use procfs::process::all_processes;
 
 use crate::launch::gpu_env::GPU_SELECTOR_VARS;
+use crate::model::job::JobId;
 use crate::os::process::privileges;
 
 const STARTUP_FILES: [&str; 10] = [
@@ -32,7 +33,8 @@ pub(super) fn warn_if_startup_files_set_gpus(warn: impl Fn(&str)) {
 }
 
 /// Warns if the user's default tmux server may be running, because new sessions inherit the server's environment.
-pub(super) fn warn_if_tmux_server_running(gpu_indices: &str, warn: impl Fn(&str)) {
+/// The suggested server is named after the job, because two shares can have the same GPU.
+pub(super) fn warn_if_tmux_server_running(job: JobId, warn: impl Fn(&str)) {
     let mut processes = all_processes().into_iter().flatten().flatten();
     let has_server = processes.any(|process| {
         process.uid().is_ok_and(|uid| uid == privileges::current_uid())
@@ -40,7 +42,7 @@ pub(super) fn warn_if_tmux_server_running(gpu_indices: &str, warn: impl Fn(&str)
     });
     if has_server {
         warn(&format!(
-            "a tmux server is already running, and its sessions will not use these GPUs; start your own with 'tmux -L gpu{gpu_indices}'"
+            "a tmux server is already running, and its sessions will not use these GPUs; start your own with 'tmux -L {job}'"
         ));
     }
 }

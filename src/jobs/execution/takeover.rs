@@ -20,6 +20,7 @@ use crate::jobs::find_daemon::FindDaemonError;
 use crate::jobs::ticket::ReservationTicket;
 use crate::launch::gpu_env::SelectedGpus;
 use crate::model::gpu_id::GpuId;
+use crate::model::job::JobId;
 use crate::model::reservation::HoldReservationAnswer;
 use crate::os::process::background::JOB_ID_VAR;
 use crate::os::{clock, threads};
@@ -78,7 +79,8 @@ pub(super) fn take_over_reservation(
     warn: impl Fn(&str),
     mut wait_before_retry: impl FnMut(Duration) -> bool,
 ) -> Result<Option<u32>, TakeoverError> {
-    command.env(JOB_ID_VAR, ticket.job_id().to_string());
+    let job_id = ticket.job_id();
+    command.env(JOB_ID_VAR, job_id.to_string());
     if ticket.resources().is_empty() {
         return Ok(hold_without_resources(ticket, allowance, control, command, warn));
     }
@@ -121,7 +123,7 @@ pub(super) fn take_over_reservation(
     }
 
     if let Some((_, devices)) = gpus {
-        select_gpus(&devices, control.kind, command, warn)?;
+        select_gpus(&devices, job_id, control.kind, command, warn)?;
     }
     Ok(time_limit_seconds)
 }
@@ -159,7 +161,13 @@ fn run_with_timeout<T: Send + 'static>(task: impl FnOnce() -> Option<T> + Send +
     threads::run_with_timeout(BEST_EFFORT_HOLD_TIMEOUT, task)?
 }
 
-fn select_gpus(devices: &SelectedGpus, kind: JobKind, command: &mut Command, warn: impl Fn(&str)) -> io::Result<()> {
+fn select_gpus(
+    devices: &SelectedGpus,
+    job: JobId,
+    kind: JobKind,
+    command: &mut Command,
+    warn: impl Fn(&str),
+) -> io::Result<()> {
     containers::select_gpus(command, &devices.environment()?, &warn);
 
     if kind == JobKind::Login {
@@ -167,7 +175,7 @@ fn select_gpus(devices: &SelectedGpus, kind: JobKind, command: &mut Command, war
     }
     let mentions_tmux = |word: &OsStr| word.to_string_lossy().contains("tmux");
     if kind == JobKind::Login || command.get_args().chain([command.get_program()]).any(mentions_tmux) {
-        shell_warnings::warn_if_tmux_server_running(&devices.comma_separated_indices(), &warn);
+        shell_warnings::warn_if_tmux_server_running(job, &warn);
     }
     Ok(())
 }

@@ -92,7 +92,7 @@ echo 'export HIP_VISIBLE_DEVICES=5' >~/.bashrc
 keys 'export KIT=loaded; stty -g >before; peermon run --gpu 1 -t; echo "left with $?"; stty -g >after'
 shows 'running on node3'
 shows '.bashrc sets HIP_VISIBLE_DEVICES'
-shows "tmux -L gpu0"
+shows "tmux -L [a-z2-7]\{8\}'"
 keys 'echo "in $HOST_NUMBER $ROCR_VISIBLE_DEVICES $KIT $PWD $(stty size)"'
 shows 'in 3 0 loaded /tmp/my project 40 150'
 reserved
