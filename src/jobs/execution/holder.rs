@@ -41,9 +41,9 @@ use crate::jobs::ticket::ReservationTicket;
 use crate::model::Timestamp;
 use crate::model::gpu_id::GpuId;
 use crate::model::reservation::{GpuProcess, HoldReservationAnswer};
-use crate::os::clock;
 use crate::os::process::background::{self, RESERVATION_VAR};
 use crate::os::process::identity::ProcessIdentity;
+use crate::os::{clock, threads};
 
 /// Short enough that a restarted daemon learns of the job before it grants any resources again.
 pub(super) const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
@@ -142,6 +142,14 @@ impl ReservationHolderConfig {
 
     fn age_seconds(&self) -> u64 {
         clock::now().since(Timestamp::from_micros(self.started_micros)).as_secs()
+    }
+
+    /// Adds a line to the log of a detached job. It must name the job, because another may be using the log by now.
+    fn append_to_log(&self, message: &str) {
+        let Some(log) = &self.log else { return };
+        let line = format!("peermon: {message}\n");
+        // The user may have removed the log since the job ended.
+        let _ = OpenOptions::new().append(true).open(log).and_then(|mut log| log.write_all(line.as_bytes()));
     }
 
     pub fn build_hold_subcommand(&self, name: &str) -> io::Result<Command> {
@@ -275,14 +283,9 @@ pub(crate) fn renew_until_job_ends() -> io::Result<()> {
     holder.release();
 
     // This comes last, because the log's file server may hang.
-    if holder.phase == HolderPhase::LeftoversTimedOut
-        && let Some(log) = &config.log
-    {
-        // Another job may be using the log by now.
+    if holder.phase == HolderPhase::LeftoversTimedOut {
         let id = config.ticket.job_id();
-        let notice = format!("peermon: the time limit ended processes that job {id} had left in the background\n");
-        // The user may have removed the log since the job ended.
-        let _ = OpenOptions::new().append(true).open(log).and_then(|mut log| log.write_all(notice.as_bytes()));
+        config.append_to_log(&format!("the time limit ended processes that job {id} had left in the background"));
     }
 
     // The supervisor waits for the output to close, and need not wait for the standby to end.
@@ -440,10 +443,20 @@ impl ReservationHolder {
         let Some(offence) = gpu_use.offence else { return };
         let names: Vec<String> =
             gpu_use.processes.iter().map(|stat| format!("{} ({})", stat.pid, stat.comm.escape_debug())).collect();
-        self.write_to_job_stderr(&format!("killing process {}: {}", names.join(", "), offence.explain()));
-        for process in gpu_use.processes.iter().filter_map(ProcessIdentity::from_stat) {
-            ending::signal(process, Signal::SIGKILL);
+        let message = format!("killing process {}: {}", names.join(", "), offence.explain());
+        let processes: Vec<ProcessIdentity> = gpu_use.processes.iter().filter_map(ProcessIdentity::from_stat).collect();
+        if self.config.leader.is_running() {
+            self.write_to_job_stderr(&message);
+        } else if self.config.log.is_some() {
+            // The log's file server may hang.
+            let config = self.config.clone();
+            let message = format!("job {}: {message}", config.ticket.job_id());
+            threads::run_with_timeout(RENEWAL_INTERVAL, move || config.append_to_log(&message));
+        } else {
+            processes.iter().for_each(|process| self.write_to_stderr_of(*process, &message));
         }
+
+        processes.into_iter().for_each(|process| ending::signal(process, Signal::SIGKILL));
     }
 
     fn command_state(&self) -> CommandState {
@@ -536,12 +549,15 @@ impl ReservationHolder {
 
     /// Writes a line to the error stream of the job's first process. After a logout there is none.
     fn write_to_job_stderr(&self, message: &str) {
-        let leader = self.config.leader;
+        self.write_to_stderr_of(self.config.leader, message);
+    }
+
+    fn write_to_stderr_of(&self, process: ProcessIdentity, message: &str) {
         let flags = OFlag::O_NOCTTY | OFlag::O_NONBLOCK;
         let stream =
-            OpenOptions::new().append(true).custom_flags(flags.bits()).open(format!("/proc/{}/fd/2", leader.pid));
+            OpenOptions::new().append(true).custom_flags(flags.bits()).open(format!("/proc/{}/fd/2", process.pid));
         if let Ok(mut stream) = stream
-            && leader.is_running()
+            && process.is_running()
         {
             // A terminal may be in raw mode and in the middle of a line.
             let (start, end) = if self.config.control.has_terminal { ("\r\n", "\r\n") } else { ("", "\n") };

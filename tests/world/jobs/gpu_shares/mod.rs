@@ -67,3 +67,8 @@ fn shares_keep_another_network_out() {
 fn renumbered_gpus_kill_nothing() {
     run("start_gpu_lab smi 3; renumbered_gpus_kill_nothing");
 }
+
+#[test]
+fn killed_background_process_leaves_a_message() {
+    run("start_gpu_lab nvml 1; killed_background_process_leaves_a_message");
+}

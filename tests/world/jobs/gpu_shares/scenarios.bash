@@ -246,3 +246,11 @@ renumbered_gpus_kill_nothing() {
     sleep 7
     running 3
 }
+
+killed_background_process_leaves_a_message() {
+    local job
+    job=$(ada run --detach --gpu share:2G -- sh -c 'nohup ./allocate 3000 >/dev/null 2>&1 &')
+    on 1 as ada smarterSSH --gpu share:2G -- "cd '$PWD'; nohup ./allocate 3000 >output 2>&1 </dev/null &" </dev/null
+    eventually shows "job $job: killing process .* more than its share" ada logs "$job"
+    eventually grep -q 'killing process .* more than its share' output
+}
