@@ -242,7 +242,8 @@ fn enqueue(
 fn needs_new_runner(pid: i32, submission: &Submission, may_start_locally: bool) -> bool {
     // The runner of an earlier release may not know the job's options.
     let is_other_release = runs_other_executable(pid);
-    if is_other_release && submission.record.queue_option().is_some() {
+    let is_gpu_share = submission.record.resources.gpu_share_mib > 0;
+    if is_other_release && (is_gpu_share || submission.record.queue_option().is_some()) {
         return true;
     }
     if !may_start_locally {
