@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::process::Command;
 
 use crate::jobs::own_variables;
+use crate::launch::gpu_env::CONTAINER_VAR_PREFIXES;
 
 /// The frameworks do not count their CUDA context, for which this much of the share is left.
 const CONTEXT_MIB: u32 = 1_024;
@@ -29,7 +30,9 @@ pub(super) fn limit_frameworks(command: &mut Command, limit_mib: u32, total_byte
     let mut variables: Vec<(OsString, OsString)> = vec![("PEERMON_GPU_FRACTION".into(), fraction.into())];
     for (name, value, other_name) in settings {
         if !is_set_by_user(name) && !other_name.is_some_and(is_set_by_user) {
-            variables.push((name.into(), value.into()));
+            // Apptainer's `--cleanenv` passes only the prefixed names on.
+            let names = [""].into_iter().chain(CONTAINER_VAR_PREFIXES).map(|prefix| format!("{prefix}{name}"));
+            variables.extend(names.map(|name| (name.into(), value.as_str().into())));
         }
     }
     command.envs(own_variables::with_copies(variables));

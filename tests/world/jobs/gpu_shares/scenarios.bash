@@ -122,6 +122,8 @@ frameworks_are_capped() {
     same "$(ada run --gpu share:9G "${own[@]/#/--env=}" -- env | grep -E "$names" | sort | xargs)" \
         "PEERMON_GPU_FRACTION=0.1000 ${own[*]}"
 
+    same "$(ada run --gpu share:9G -- printenv APPTAINERENV_XLA_PYTHON_CLIENT_MEM_FRACTION)" 0.1000
+
     # Neither a whole GPU nor a job that a share submits gets these limits.
     omits FRACTION ada run --gpu 1 -- env
     omits FRACTION ada run --gpu share:9G -- peermon run -p 1 -- env
