@@ -4,7 +4,7 @@
 //! 1. The first host suspends the processes above `mpirun`. Ranks that save their state may exit with 0, and the
 //!    script would then run its next line. `TERM` would prevent that too, but `timeout` passes it on to `mpirun`, and a
 //!    shell would run its traps while the ranks are still writing.
-//! 2. When all hosts have begun, the ranks get `TERM`.
+//! 2. When all hosts have begun, the ranks get `TERM`, or the signal that the caller has forwarded.
 //! 3. When no host has a rank left, the supervisor stops the other processes as in any job.
 //!
 //! Each supervisor reports its [`StopStep`]s to the caller, which answers when all hosts have reached one.
@@ -32,14 +32,15 @@ const RANK_VARS: [&str; 2] = ["PMIX_RANK", "PMI_RANK"];
 /// The longest wait for the other hosts to begin. A silent host must not use up the ranks' time.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Time for MPI to deliver the ranks' last output, and to end by itself. Open MPI 4 needs two seconds if a rank was
-/// killed, and crashes if it gets `TERM` meanwhile.
-const MPI_EXIT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time for MPI to deliver the ranks' last output, and to end by itself. Open MPI 4 needs several seconds if a rank
+/// was killed, and crashes if it gets `TERM` meanwhile.
+const MPI_EXIT_TIMEOUT: Duration = Duration::from_secs(6);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct MpiStop {
     role: HostRole,
     stage: Stage,
+    rank_signal: Signal,
     /// The last step that all other hosts have reached.
     pub step_of_other_hosts: Option<StopStep>,
 }
@@ -75,11 +76,12 @@ pub(super) enum MpiStopProgress {
 
 impl MpiStop {
     /// Takes the first step, unless MPI is not running on this host. `command` is the job's first process.
-    pub fn begin(spec: &JobSpec, command: Pid, descendants: &Descendants) -> Option<Self> {
+    pub fn begin(spec: &JobSpec, command: Pid, descendants: &Descendants, rank_signal: Signal) -> Option<Self> {
         let has_other_hosts = spec.mpi.as_ref()?.hosts.len() > 1;
         let stop = Self {
             role: if spec.runs_mpi_helper() { HostRole::Other { helper: command } } else { HostRole::First },
             stage: Stage::AwaitingOtherHosts { deadline: clock::now().after(BEGIN_TIMEOUT) },
+            rank_signal,
             step_of_other_hosts: if has_other_hosts { None } else { Some(StopStep::RanksEnded) },
         };
         if !stop.is_mpi_running(descendants) {
@@ -107,7 +109,7 @@ impl MpiStop {
         match self.stage {
             Stage::SeekingRanks { .. } if descendants.has_process(is_rank) => {
                 for rank in descendants.running_processes_in_scope(ProcessScope::All).into_iter().filter(is_rank) {
-                    signal(&rank, Signal::SIGTERM);
+                    signal(&rank, self.rank_signal);
                     signal(&rank, Signal::SIGCONT);
                 }
                 self.stage = Stage::AwaitingRanks { last_seen: now };

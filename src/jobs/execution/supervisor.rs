@@ -560,7 +560,7 @@ impl Supervisor {
             Ok(Event::Signal(signal)) => {
                 self.warn(format!("the job's supervisor received {signal}; ending the job"));
                 // The first host of an MPI job must learn of this before `mpirun` exits.
-                self.begin_mpi_stop();
+                self.begin_mpi_stop(Signal::SIGTERM);
                 thread::sleep(UNIT_SIGNAL_DELAY);
                 // If systemd has signalled all processes, send no second TERM. It would end the processes that the job
                 // has started to handle the first.
@@ -711,7 +711,7 @@ impl Supervisor {
 
     /// Stops all processes, in steps if MPI is running.
     fn stop_job(&mut self, signal: Signal) {
-        self.begin_mpi_stop();
+        self.begin_mpi_stop(signal);
         match self.phase {
             JobPhase::StoppingMpi { .. } => {}
             // The hosts of an MPI job stop each other, and a second `TERM` would end what handles the first.
@@ -721,13 +721,13 @@ impl Supervisor {
     }
 
     /// Takes the first step in stopping a running MPI job, and tells the caller.
-    fn begin_mpi_stop(&mut self) {
+    fn begin_mpi_stop(&mut self, signal: Signal) {
         let stops_in_steps = self.spec.mpi.as_ref().is_some_and(|layout| layout.stops_in_steps);
         if !stops_in_steps || self.phase != JobPhase::Running {
             return;
         }
 
-        let step = match MpiStop::begin(&self.spec, self.pid, &self.descendants) {
+        let step = match MpiStop::begin(&self.spec, self.pid, &self.descendants, signal) {
             Some(stop) => {
                 self.phase = JobPhase::StoppingMpi { stop, kill_at: clock::now().after(self.spec.grace) };
                 StopStep::Begun

@@ -180,9 +180,18 @@ check_grace() {
     reach_time_limit "$(sed 's/^node//; s/,.*//' hosts)"
     check_saved 3 timeout
 
-    # Ranks that ignore TERM are killed, and the script still does not go on.
+    # Ctrl-C reaches the ranks as INT, which Python turns into KeyboardInterrupt.
+    on 2 env --default-signal=INT peermon run --mpi -n 3 -- \
+        mpirun sh -c 'trap "touch interrupted.\$(hostname)" INT; ./hang; sleep 2' <&0 &
+    eventually has_ranks 3
+    kill -INT "$(pid_of 'peermon run --mpi')"
+    wait $! || true
+    same "$(echo interrupted.*)" 'interrupted.node3 interrupted.node4 interrupted.node5'
+    check_all_freed
+
+    # Ranks that ignore the signal are killed, and the script still does not go on.
     on 2 env --default-signal=INT peermon run --mpi -n 3 --grace 3s -- \
-        bash -c 'mpirun env --ignore-signal=TERM ./hang; touch next' <&0 &
+        bash -c 'mpirun env --ignore-signal=INT ./hang; touch next' <&0 &
     eventually has_ranks 3
     kill -INT "$(pid_of 'peermon run --mpi')"
     exits 137 '' wait $!
