@@ -77,18 +77,30 @@ fn replace_own_path(text: &[u8]) -> Vec<u8> {
     result
 }
 
-/// Whether `BASH_SOURCE` may be text for another script, which must not be replaced. That is assumed after an open
-/// apostrophe on its own line, and anywhere after a quoted here-document.
+/// Whether `BASH_SOURCE` may be text for another script, which must not be replaced. That is assumed in single
+/// quotes, and anywhere after a quoted here-document.
 fn may_quote_own_path(script: &str) -> bool {
     let code: String = script.split_inclusive('\n').filter(|line| !line.trim_start().starts_with('#')).collect();
     let Some((before_last, _)) = code.rsplit_once("BASH_SOURCE") else { return false };
 
     let is_quoted_delimiter = |text: &str| text.trim_start_matches(['-', ' ']).starts_with(['\'', '"', '\\']);
-    code.lines().any(has_own_path_in_apostrophes) || before_last.split("<<").skip(1).any(is_quoted_delimiter)
+    has_own_path_in_single_quotes(&code) || before_last.split("<<").skip(1).any(is_quoted_delimiter)
 }
 
-fn has_own_path_in_apostrophes(line: &str) -> bool {
-    line.match_indices("BASH_SOURCE").any(|(index, _)| line[..index].matches('\'').count() % 2 == 1)
+fn has_own_path_in_single_quotes(code: &str) -> bool {
+    let has_unpaired_quote = |text: &str| text.matches('\'').count() % 2 == 1;
+    let mut is_quoted = false;
+    for line in code.lines() {
+        if line.match_indices("BASH_SOURCE").any(|(index, _)| is_quoted || has_unpaired_quote(&line[..index])) {
+            return true;
+        }
+
+        // An apostrophe after a letter, as in "don't", opens no quote for the following lines.
+        if has_unpaired_quote(line) {
+            is_quoted = !is_quoted && !line.rsplit('\'').nth(1).unwrap_or_default().ends_with(char::is_alphanumeric);
+        }
+    }
+    false
 }
 
 /// Reads a regular file, up to one byte more than can be saved.

@@ -130,6 +130,9 @@ fn apostrophe_on_another_line_is_harmless() {
         for value in 1 2 3; do
             cat >job.sh <<END
 set -e  # don't go on
+echo a,b | cut -d',' -f1 | awk '{{
+    print >"/dev/null"
+}}'
 cd "\$(dirname "\${{BASH_SOURCE[0]}}")"  # it's here
 echo $value
 END
@@ -152,10 +155,14 @@ cat <<'TEXT'
 ROOT=$(dirname "${BASH_SOURCE[0]}")
 TEXT
 END
-        for name in quotes document; do
+        cat >lines.sh <<'END'
+echo '#!/bin/bash
+ROOT=$(dirname "${BASH_SOURCE[0]}")' | tail -n 1
+END
+        for name in quotes document lines; do
             peermon wait $(submit --log $name.out bash $name.sh); cat $name.out
         done"#;
-    assert_eq!(bash(&cluster, script).stdout, "ROOT=$(dirname \"${BASH_SOURCE[0]}\")\n".repeat(2));
+    assert_eq!(bash(&cluster, script).stdout, "ROOT=$(dirname \"${BASH_SOURCE[0]}\")\n".repeat(3));
 }
 
 #[test]
