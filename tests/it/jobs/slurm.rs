@@ -204,6 +204,8 @@ fn mention_of_batch_variable_is_no_guard() {
         "true test $SLURM_SUBMIT_DIR",
         "env SLURM_SUBMIT_DIR=${SLURM_SUBMIT_DIR} true",
         "is_batch=${SLURM_JOB_ID:+1}",
+        "[ -n \"${1:-$SLURM_JOB_ID}\" ]",
+        "[ -z \"$(ls scratch/$SLURM_JOB_ID)\" ]",
     ] {
         let outcome = advice(&cluster, &format!("#SBATCH -t 5\n{line}\ncd $SLURM_SUBMIT_DIR\n"), "bash job.sh");
         assert!(outcome.stderr.contains("$SLURM_SUBMIT_DIR, which"), "{line}: {outcome:?}");

@@ -147,7 +147,9 @@ fn find_tested_variables(code: &[&str]) -> BTreeSet<String> {
         let words = to_strings(shell_text::split_prefix(&words).1);
         let words: Vec<&str> = words.iter().map(String::as_str).filter(|word| *word != "!").collect();
         if let ["[" | "[[" | "test", "-n" | "-z" | "-v", operand, ..] = words[..] {
-            names.extend(batch_variables(operand).next().map(|(_, name, _)| name.to_owned()));
+            // A variable that is only another's default, as in `${1:-$SLURM_JOB_ID}`, is not the one being tested.
+            let tested = batch_variables(operand).find(|(before, ..)| matches!(*before, "" | "$" | "${"));
+            names.extend(tested.map(|(_, name, _)| name.to_owned()));
         }
     }
     names
