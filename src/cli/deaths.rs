@@ -1,7 +1,7 @@
 //! Finds out why a host died. Its event does not say, but the history has the start and end of each problem, and the
 //! daemon keeps the host's last row, with its heaviest consumers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::exit::Failure;
 use super::host_query::HostQuery;
@@ -11,6 +11,9 @@ use crate::model::{HistoryPeriod, HostName, HostState, HostView, LabEvent};
 
 /// A row belongs to a death if they are at most this far apart. A host is dead six report intervals after its last report.
 const ROW_TOLERANCE_SECONDS: u64 = 15 * 60;
+
+/// Up to this many hosts, asking for each one's month is faster than asking for the lab's.
+const SINGLE_REQUESTS_MAX: usize = 20;
 
 /// Whether the host stopped responding. A host that reboots quickly is only suspected.
 pub(crate) fn is_death(event: &LabEvent) -> bool {
@@ -35,7 +38,7 @@ pub(crate) fn fetch_last_death(query: &HostQuery, host: &HostView) -> Option<Dea
     if deaths.is_empty() {
         return None;
     }
-    add_problems(query, Some(&host.name), &mut deaths).ok()?;
+    add_problems(query, &mut deaths).ok()?;
 
     // The time and the problems are useful even without a row.
     let rows = query.settings.request(&query.daemon, |client| client.deaths(&host.name));
@@ -50,16 +53,12 @@ pub(crate) fn fetch_last_death(query: &HostQuery, host: &HostView) -> Option<Dea
     Some(Death { ago_seconds: death.ago_seconds, problems: death.reason.clone(), last_row: row_of(death).cloned() })
 }
 
-/// Adds to the reason of each death the problems that its host then had. `events` are those of the host `name`, or of all.
+/// Adds to the reason of each death the problems that its host then had.
 ///
 /// The result is only for people to read. Programs get the stored reason, which they may take for a seat label.
-pub(crate) fn add_problems(query: &HostQuery, name: Option<&HostName>, events: &mut [LabEvent]) -> Result<(), Failure> {
-    if !events.iter().any(is_death) {
-        return Ok(());
-    }
-
+pub(crate) fn add_problems(query: &HostQuery, events: &mut [LabEvent]) -> Result<(), Failure> {
     // A problem may have begun long before the first of `events`.
-    let log = query.fetch_period(name.cloned(), HistoryPeriod::last(HistoryPeriod::MONTH_SECONDS))?.events;
+    let log = fetch_month(query, events.iter().filter(|event| is_death(event)).map(|death| &death.name).collect())?;
     let mut logs_by_host: BTreeMap<&HostName, Vec<&LabEvent>> = BTreeMap::new();
     for event in &log {
         logs_by_host.entry(&event.name).or_default().push(event);
@@ -73,6 +72,20 @@ pub(crate) fn add_problems(query: &HostQuery, name: Option<&HostName>, events: &
         death.reason = reasons.join("; ");
     }
     Ok(())
+}
+
+/// The last month's events of `hosts`, and possibly of other hosts.
+fn fetch_month(query: &HostQuery, hosts: BTreeSet<&HostName>) -> Result<Vec<LabEvent>, Failure> {
+    let month = HistoryPeriod::last(HistoryPeriod::MONTH_SECONDS);
+    if hosts.len() > SINGLE_REQUESTS_MAX {
+        return Ok(query.fetch_period(None, month)?.events);
+    }
+
+    let mut events = Vec::new();
+    for host in hosts {
+        events.extend(query.fetch_period(Some(host.clone()), month)?.events);
+    }
+    Ok(events)
 }
 
 /// The problems in one host's `log` that had begun and not ended `ago_seconds` ago.

@@ -57,7 +57,7 @@ pub(super) fn run(
                 let mut new_events = filter.extract_new_events(requested_at, history.events.clone());
                 new_events.retain(|event| !is_fetched(event, &fetched) || is_still_dead(event, &history.events));
 
-                if !is_json && let Err(failure) = deaths::add_problems(query, host, &mut new_events) {
+                if !is_json && let Err(failure) = deaths::add_problems(query, &mut new_events) {
                     console.warn(format_args!("cannot list the problems of dead hosts: {}", failure.message));
                 }
                 for event in &new_events {

@@ -73,7 +73,7 @@ fn print_host(query: &HostQuery, period: HistoryPeriod, args: &HistoryArgs, cons
     } else if args.csv {
         history::format_csv(span, &format_csv_time)
     } else {
-        deaths::add_problems(query, Some(&name), &mut history.events)?;
+        deaths::add_problems(query, &mut history.events)?;
         let cores = known_hosts.cores(&name);
         state_line + &history::format_host(span, cores, &history.events, &format_time, is_ascii_only(console))
     };
@@ -156,7 +156,7 @@ pub fn run_events(args: &EventsArgs, console: &Console) -> Result<Exit, Failure>
     console.print(&if args.json {
         json::history_with_gaps(&history, &unobserved)
     } else {
-        deaths::add_problems(&query, name.as_ref(), &mut history.events)?;
+        deaths::add_problems(&query, &mut history.events)?;
         history::format_events(&history.events, &format_time)
     })?;
 

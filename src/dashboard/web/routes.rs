@@ -107,7 +107,7 @@ impl WebApp {
             "events" => {
                 let mut history = self.source.history(None, period).ok();
                 if let Some(history) = &mut history {
-                    self.source.explain_departures(None, &mut history.events)?;
+                    self.source.explain_departures(&mut history.events)?;
                 }
                 json!(history.map(|history| dashboard::event_log(history, &search))).to_string()
             }
@@ -147,7 +147,7 @@ impl WebApp {
 
         let mut history = self.host_history(name, &snapshot.table, period);
         if let Some(history) = &mut history {
-            self.source.explain_departures(Some(&history.hosts[0].name), &mut history.events)?;
+            self.source.explain_departures(&mut history.events)?;
         }
         // A retired host has no history in a short period.
         let month = HistoryPeriod::last(HistoryPeriod::MONTH_SECONDS);

@@ -105,8 +105,8 @@ impl DataSource {
         self.query.fetch_period(name, period).map_err(|failure| failure.message)
     }
 
-    /// Gives a reason to the `events` with which the host `name`, or any host, went down.
-    pub(super) fn explain_departures(&self, name: Option<&HostName>, events: &mut [LabEvent]) -> Result<(), String> {
+    /// Gives a reason to the `events` with which a host went down.
+    pub(super) fn explain_departures(&self, events: &mut [LabEvent]) -> Result<(), String> {
         for event in events.iter_mut().filter(|event| displayed_reason(event).is_empty()) {
             if event.what == "left" {
                 event.reason = "Shut down".to_owned();
@@ -114,7 +114,7 @@ impl DataSource {
                 event.reason = "Stopped responding".to_owned();
             }
         }
-        deaths::add_problems(&self.query, name, events).map_err(|failure| failure.message)
+        deaths::add_problems(&self.query, events).map_err(|failure| failure.message)
     }
 
     pub(super) fn last_death(&self, host: &HostView) -> Option<Death> {
