@@ -291,7 +291,9 @@ fn fetch_key_of_both_addresses(ssh: SshCommand, host: &HostView) -> io::Result<L
     let resolved =
         resolved.into_iter().flatten().next().map_or("another address".to_owned(), |other| other.to_string());
     Ok(LoginCheckResult::OtherFailure {
-        cause: format!("its name resolves to {resolved}, which does not present the same host key as {address}"),
+        cause: format!(
+            "its name resolves to {resolved} instead of {address}; their host keys differ, or one does not answer"
+        ),
         fix: format!(
             "correct the name's address, or if {address} is right, list your hosts in [ssh] names of peermon.toml"
         ),

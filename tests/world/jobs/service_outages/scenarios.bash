@@ -368,7 +368,7 @@ unknown_key_needs_both_addresses() {
     stop_sshd 4
     exits 1 '[ssh] names' on 2 peermon ssh-config prepare --yes
     start_sshd 4
-    exits 1 "resolves to $NET.4, which does not present the same host key as $NET.3" on 2 peermon ssh-config prepare --yes
+    exits 1 "resolves to $NET.4 instead of $NET.3; their host keys differ" on 2 peermon ssh-config prepare --yes
     grep -F '[ssh] names' "$LAB_DIR/stderr.log"
     test ! -s "$ADA/.ssh/known_hosts"
     exits 255 '' on 2 peermon run -- touch started
