@@ -32,9 +32,10 @@ const RANK_VARS: [&str; 2] = ["PMIX_RANK", "PMI_RANK"];
 /// The longest wait for the other hosts to begin. A silent host must not use up the ranks' time.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Time for MPI to deliver the ranks' last output, and to end by itself. Open MPI 4 needs several seconds if a rank
-/// was killed, and crashes if it gets `TERM` meanwhile.
-const MPI_EXIT_TIMEOUT: Duration = Duration::from_secs(6);
+/// Time for MPI to deliver the ranks' last output, and to end by itself. Open MPI 4 needs up to four seconds if a rank
+/// was killed, and crashes if it gets `TERM` meanwhile. This must stay below the default `--grace`, or the remaining
+/// processes would get `KILL` without a `TERM`.
+const MPI_EXIT_TIMEOUT: Duration = Duration::from_millis(4500);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct MpiStop {
