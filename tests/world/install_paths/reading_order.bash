@@ -53,6 +53,7 @@ expected_warnings() {
     *dns-update*) echo 'never publishes loopback' ;;
     *'net up'*) echo 'your other private daemon' ;;
     autoMPIgen*) echo 'exceed the idle CPUs' ;;
+    'peermon history node7'*) echo 'node7  *warning  *memory' ;;
     *) echo '^$' ;;
     esac
 }
