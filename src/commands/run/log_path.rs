@@ -5,7 +5,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
 use crate::cli::console::Console;
-use crate::jobs::caller::advice;
+use crate::jobs::caller::advice::AdviceLog;
 use crate::jobs::caller::plan::JobPlan;
 use crate::jobs::records::{JobProgress, JobStore};
 use crate::model::job::JobId;
@@ -58,9 +58,10 @@ pub(super) fn warn_if_shared(log: &Path, id: JobId, store: &JobStore, console: &
         return;
     }
     // Record this job as the latest to use the log. `is_due` keeps a loop of submissions from warning about each one.
+    let advice_log = AdviceLog { store: Some(store.clone()), job: id };
     if let Some(other) = store.replace_last_use(log, id)
         && matches!(store.progress(other), Ok(JobProgress::Waiting | JobProgress::Started(_)))
-        && advice::is_due(log, id)
+        && advice_log.is_due(log)
     {
         console.warn(format_args!(
             "job {other} also writes to {}, and on NFS jobs can overwrite each other's output; put %j in --log",

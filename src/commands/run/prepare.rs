@@ -17,7 +17,6 @@ use crate::cli::host_query::HostQuery;
 use crate::config::export::Export;
 use crate::config::values::{Count, MemorySize, TimeLimit, WaitTime};
 use crate::facts::{GpuRequest, Gpus};
-use crate::jobs::caller::advice;
 use crate::jobs::caller::environment::{self, CallerEnvironment};
 use crate::jobs::caller::plan::JobPlan;
 use crate::jobs::caller::status::io_error_mapper;
@@ -211,7 +210,7 @@ pub(crate) fn advise_on_gpus(plan: &JobPlan) {
     let has_gpus = |host: &HostView| Gpus::from_host(host).is_some_and(|gpus| !gpus.list.is_empty());
     if sees_no_gpu
         && plan.console.is_stderr_terminal()
-        && advice::is_due("no GPU", plan.request.id)
+        && plan.advice_log().is_due("no GPU")
         && plan.query.fetch_host_table().is_ok_and(|reply| reply.table.hosts.iter().any(has_gpus))
     {
         plan.console.info("this job sees no GPU; --gpu 1 asks for one");

@@ -5,15 +5,22 @@ use std::time::Duration;
 
 use nix::unistd::getsid;
 
-use crate::config::Environment;
 use crate::jobs::records::JobStore;
 use crate::model::job::JobId;
 
 /// A user who returns to the same command later gets its advice again.
 const ADVICE_INTERVAL: Duration = Duration::from_mins(10);
 
-/// Returns false if this terminal session was recently advised on `topic`.
-pub(crate) fn is_due(topic: impl Hash, job: JobId) -> bool {
-    let Ok(store) = JobStore::open(&Environment::of_process()) else { return true };
-    store.use_once_per(ADVICE_INTERVAL, (topic, getsid(None).ok()), job)
+/// Remembers the advice that a job has had. Without a store, all advice is due.
+pub(crate) struct AdviceLog {
+    pub store: Option<JobStore>,
+    pub job: JobId,
+}
+
+impl AdviceLog {
+    /// Returns false if this terminal session was recently advised on `topic`.
+    pub fn is_due(&self, topic: impl Hash) -> bool {
+        let key = (topic, getsid(None).ok());
+        self.store.as_ref().is_none_or(|store| store.use_once_per(ADVICE_INTERVAL, key, self.job))
+    }
 }

@@ -10,7 +10,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{env, fmt, io};
 
-use super::advice;
+use super::advice::AdviceLog;
 use super::environment::{CallerEnvironment, EnvInheritance};
 use super::remote::{JobHandle, NEVER_LOST, RemoteJob};
 use super::streams::Streams;
@@ -24,6 +24,7 @@ use crate::facts::Gpus;
 use crate::jobs::find_daemon::DaemonLocator;
 use crate::jobs::frames::{Detachment, JobRole, JobSpec};
 use crate::jobs::program_files::{self, ScriptVersions};
+use crate::jobs::records::JobStore;
 use crate::jobs::ticket::{ReservationTicket, hosted_job_from_request};
 use crate::launch::gpu_env::SelectedGpus;
 use crate::launch::launcher::LoginAccount;
@@ -67,8 +68,8 @@ pub(crate) struct JobPlan {
 pub(crate) struct PlacedJob {
     pub host: HostView,
     pub spec: JobSpec,
-    /// The id of the job, if [`JobPlan::shares_warnings`] is set.
-    sweep_job_id: Option<JobId>,
+    /// Present if [`JobPlan::shares_warnings`] is set.
+    sweep_advice: Option<AdviceLog>,
     /// Why the job must not start on this host. Its login then ends before anything is sent.
     pub(super) refusal: Option<Distrust>,
     transport: Transport,
@@ -90,7 +91,11 @@ impl JobPlan {
     }
 
     fn is_repeated(&self, warning: &str) -> bool {
-        self.shares_warnings && !advice::is_due(warning, self.request.id)
+        self.shares_warnings && !self.advice_log().is_due(warning)
+    }
+
+    pub fn advice_log(&self) -> AdviceLog {
+        AdviceLog { store: JobStore::open(&self.query.settings.environment).ok(), job: self.request.id }
     }
 
     pub fn assign_to_host(&self, connection: Connection, role: JobRole) -> PlacedJob {
@@ -197,8 +202,8 @@ impl JobPlan {
             refusal => refusal,
         };
         let start_message = self.prints_host_name.then(|| format!("running on {}{devices}", host.name));
-        let sweep_job_id = self.shares_warnings.then_some(id);
-        PlacedJob { host, spec, sweep_job_id, refusal, transport, start_message, console: self.console.clone() }
+        let sweep_advice = self.shares_warnings.then(|| self.advice_log());
+        PlacedJob { host, spec, sweep_advice, refusal, transport, start_message, console: self.console.clone() }
     }
 
     fn report_minimal_environment(&self, reason: &str) {
@@ -213,7 +218,7 @@ impl JobPlan {
 impl PlacedJob {
     /// Whether an earlier job of the sweep got this warning from the same host.
     pub(super) fn is_repeated(&self, warning: &str) -> bool {
-        self.sweep_job_id.is_some_and(|id| !advice::is_due((self.host.id, warning), id))
+        self.sweep_advice.as_ref().is_some_and(|log| !log.is_due((self.host.id, warning)))
     }
 
     /// Starts the login.

@@ -8,7 +8,6 @@ use crate::cli::exit::Failure;
 use crate::commands::run::args::{JobArgs, RunArgs};
 use crate::commands::run::script::Script;
 use crate::config::values::Count;
-use crate::jobs::caller::advice;
 use crate::jobs::caller::plan::JobPlan;
 use crate::os::shell;
 
@@ -75,7 +74,7 @@ pub(crate) fn advise(script: Option<&Script>, args: &RunArgs, plan: &JobPlan) ->
         add_advice(&mut advice, &requests, &needs, directive, &mpirun_calls, args);
         // Do not repeat advice that this terminal session has recently had for the same script, unless it is refused.
         let is_empty = advice.notes.is_empty() && advice.additions.is_empty();
-        if result.is_err() || !is_empty && advice::is_due((script.invocation(), &advice), plan.request.id) {
+        if result.is_err() || !is_empty && plan.advice_log().is_due((script.invocation(), &advice)) {
             print_advice(advice, script, directive, &args.job, &plan.console);
         }
         return result;
@@ -84,7 +83,7 @@ pub(crate) fn advise(script: Option<&Script>, args: &RunArgs, plan: &JobPlan) ->
     if args.job.cpus.is_some()
         && !args.mpi
         && mpirun_calls.iter().any(|call| mpirun::lacks_rank_count(call))
-        && advice::is_due(("mpirun", text), plan.request.id)
+        && plan.advice_log().is_due(("mpirun", text))
     {
         plan.console.warn("mpirun ignores --cpus; add --mpi, so that it starts its ranks in the reserved slots");
     }
