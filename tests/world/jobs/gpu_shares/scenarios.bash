@@ -240,8 +240,9 @@ renumbered_gpus_kill_nothing() {
     done
 
     # A new sensor does not know the lost card, so Bob's moves to the slot of Ada's.
-    touch /tmp/first-gpu-is-lost
     pkill -f 'peermon sense'
+    touch /tmp/first-gpu-is-lost
+    eventually grep -q '^GPU-1, .* Default, 0,' "$LAB_DIR/3/smi/gpus"
     on 3 peermon sense --proc-root "$LAB_DIR/3" &>>"$LAB_DIR/sensor.log" &
     disown
     eventually shows 'node3 +1 .* ada,bob' bob gpus
