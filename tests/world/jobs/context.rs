@@ -55,19 +55,14 @@ same "$(peermon run -- printenv TOKEN)" secret
 }
 
 #[test]
-fn job_without_gpu_request_cannot_see_reserved_gpus() {
+fn job_without_gpu_request_sees_no_amd_gpu() {
     run(r#"
 start_lab 2
 visible() { peermon run "$@" -- sh -c 'echo "${ROCR_VISIBLE_DEVICES-all}"'; }
-same "$(visible)" all
+same "$(visible)" ''
 peermon run --gpu 1 -- sh -c 'touch first; exec sleep 300' &
 eventually test -e first
-same "$(visible)" 1
-same "$(peermon run -- printenv HIP_VISIBLE_DEVICES)" 0
-peermon run --gpu 1 -- sh -c 'touch second; exec sleep 300' &
-eventually test -e second
-exits 0 'hidden from this one' visible >output
-same "$(<output)" ''
+same "$(visible)" ''
 peermon run -- env | grep -x HIP_VISIBLE_DEVICES=
 same "$(visible --env ROCR_VISIBLE_DEVICES=0)" 0
 "#);

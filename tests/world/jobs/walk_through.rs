@@ -30,7 +30,7 @@ session cy 5 /tmp/carol >screen
 grep 'avoiding node3.*python exited with status 1' screen
 test "$(sed -n 's/^100 jobs:.* \([0-9]*\) done.*/\1/p' screen)" -ge 90
 grep -q 'failed .* cat: data/set: No such file' screen
-grep -q '^==> .* fit <==' screen
+grep -q '^==> .* fit: --seed [0-9]* <==' screen
 cy() { login cy "$1" /mnt/peermon "${@:2}"; }
 # A trial of the broken host may fail one of the reruns.
 succeeds_or_reruns() { cy 5 wait --timeout 100 fit || { cy 5 rerun fit --failed --exclude node3 && false; }; }

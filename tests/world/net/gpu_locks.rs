@@ -75,7 +75,7 @@ start_job() {
 start_job
 eventually sees carol 'reserved:ada free'
 eventually sees bob 'reserved free'
-same "$(as bob peermon run -- printenv ROCR_VISIBLE_DEVICES)" 1
+same "$(as bob peermon run -- printenv ROCR_VISIBLE_DEVICES)" ''
 same "$(as bob peermon run --gpu 1 -- printenv ROCR_VISIBLE_DEVICES)" 1
 
 # Either of the job's holder and its daemon keeps the GPU locked.
