@@ -10,7 +10,7 @@ import os, pathlib, socket, torch, torch.distributed as dist
 dist.init_process_group("gloo")
 value = torch.tensor([dist.get_rank() + 1])
 dist.all_reduce(value)
-gpus = os.getenv("ROCR_VISIBLE_DEVICES", "none")
+gpus = os.environ["ROCR_VISIBLE_DEVICES"] or "none"
 pathlib.Path(f"result.{dist.get_rank()}").write_text(f"{socket.gethostname()} {gpus} {value.item()}\n")
 dist.barrier()
 dist.destroy_process_group()
