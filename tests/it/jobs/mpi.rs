@@ -138,7 +138,7 @@ fn job_needs_a_report_from_each_host() {
         r#"remote "cd '$PWD'; exec sh rank {SUPERVISOR}" >/dev/null 2>&1 &
         until [ -e ready ]; do sleep 0.1; done"#
     );
-    let outcome = run_on_two_hosts(&cluster, "", &script);
+    let outcome = run_on_two_hosts(&cluster, "--grace 1m", &script);
     assert!(outcome.code == Some(255) && outcome.stderr.contains("closed before the job ended"), "{outcome:?}");
 }
 
