@@ -5,6 +5,7 @@ use std::process::Command;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use procfs::process::{Stat, all_processes};
 use serde_json::{Value, json};
 
 use super::fixture::{Caller, Cluster, wait_until_ended};
@@ -39,6 +40,13 @@ fn fail_first_attempt(cluster: &Cluster) -> (String, Pid) {
     let queues = fs::read_dir(cluster.hosts[0].path(".local/state/peermon/jobs/queue")).unwrap();
     let bytes = queues.flatten().find_map(|queue| fs::read(queue.path().join("runner")).ok()).unwrap();
     let runner = Pid::from_raw(serde_json::from_slice::<Value>(&bytes).unwrap()["pid"].as_i64().unwrap() as i32);
+
+    // The launch process must end first. gVisor would otherwise wake the runner with HUP and CONT when that ends.
+    let is_launch = |stat: Stat| stat.pgrp == runner.as_raw() && stat.pid != runner.as_raw() && stat.state != 'Z';
+    eventually(|| {
+        let has_launch = all_processes().unwrap().flatten().flat_map(|process| process.stat()).any(is_launch);
+        ensure(!has_launch, "the launch process has not ended")
+    });
     kill(runner, Signal::SIGSTOP).unwrap();
 
     fs::write(cluster.directory.path().join("finish"), "").unwrap();
