@@ -82,13 +82,3 @@ fn request_beyond_the_queue_limit_is_refused() {
     assert_eq!((outcome.code, outcome.stdout.as_str()), (Some(125), ""), "{outcome:?}");
     assert!(outcome.stderr.contains("too many waiting jobs (the limit is 12000 per user"), "{outcome:?}");
 }
-
-#[test]
-fn gpus_are_released_before_time_limit_is_reported() {
-    let cluster = Cluster::start(&[1]);
-    for _ in 0..3 {
-        assert_eq!(cluster.run("run --gpu 1 --time 1s", "exec sleep 120").code, Some(124));
-        let jobs = cluster.hosts[0].stdout("jobs --json");
-        assert!(!jobs.contains(r#""running""#), "{jobs}");
-    }
-}

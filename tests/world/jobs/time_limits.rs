@@ -26,6 +26,18 @@ exits 3 '' peermon run --time 1h -- sh -c 'exit 3'
 "#);
 }
 
+/// The supervisor waits only two seconds for the release.
+#[test]
+fn timing_gpus_are_released_before_time_limit_is_reported() {
+    run(r#"
+start_lab 1
+for _ in 1 2 3; do
+    exits 124 'reached its time limit' on 3 peermon run --gpu 1 --time 1s -- sleep 120
+    omits '"running"' on 3 peermon jobs --json
+done
+"#);
+}
+
 #[test]
 fn time_limit_ends_all_ranks() {
     run(r#"
