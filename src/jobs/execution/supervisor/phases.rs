@@ -1,0 +1,159 @@
+//! The phases in which a job ends, and the signals that its processes get in each.
+
+use nix::sys::signal::Signal;
+use nix::unistd::Pid;
+
+use super::Supervisor;
+use super::output::{OUTPUT_CLOSE_TIMEOUT, OUTPUT_WRITERS_SCAN_INTERVAL};
+use crate::jobs::execution::descendants::ProcessScope;
+use crate::jobs::execution::ending::KILL_TIMEOUT;
+use crate::jobs::execution::mpi_stop::{MpiStop, MpiStopProgress};
+use crate::jobs::execution::{channel, containers};
+use crate::jobs::frames::{Detachment, JobEnd, SupervisorMessage};
+use crate::jobs::mpi::StopStep;
+use crate::jobs::report::CONTAINER_WARNING;
+use crate::model::Timestamp;
+use crate::os::clock;
+
+/// A success normally goes from `Running` straight to `Done`. If processes must be ended, the job passes through
+/// `Stopping`, possibly after `Closing`, `Retiring` or `StoppingMpi`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum JobPhase {
+    /// The command is running, or has ended and left processes that still write to its output.
+    Running,
+    /// The command has failed, or is that of an MPI job and has ended. At the deadline, the processes that still have its
+    /// output open are stopped. A slow reader postpones the deadline until the relayed bytes reach `output_limit`.
+    Closing {
+        deadline: Timestamp,
+        output_limit: usize,
+    },
+    /// The `--retire` command is running.
+    Retiring {
+        pid: Pid,
+        deadline: Timestamp,
+    },
+    /// MPI's ranks are being stopped before the other processes.
+    StoppingMpi {
+        stop: MpiStop,
+        kill_at: Timestamp,
+    },
+    Stopping {
+        scope: ProcessScope,
+        kill_at: Timestamp,
+    },
+    /// Any remaining processes are left running.
+    Done,
+}
+
+impl Supervisor {
+    pub(super) fn advance_phase(&mut self, now: Timestamp) {
+        match self.phase {
+            JobPhase::Closing { .. } if self.open_output_count == 0 && self.must_end_all_processes() => {
+                self.stop_processes(ProcessScope::All, Signal::SIGTERM);
+            }
+            JobPhase::Running | JobPhase::Closing { .. } if self.end.is_some() && self.open_output_count == 0 => {
+                self.phase = JobPhase::Done;
+            }
+            JobPhase::Running if self.next_writer_scan.is_some_and(|time| time <= now) => {
+                self.next_writer_scan = Some(now.after(OUTPUT_WRITERS_SCAN_INTERVAL));
+                self.report_output_writers();
+            }
+            JobPhase::Closing { output_limit, .. }
+                if channel::is_output_blocked() && channel::relayed_bytes() < output_limit =>
+            {
+                self.phase = JobPhase::Closing { deadline: now.after(OUTPUT_CLOSE_TIMEOUT), output_limit };
+            }
+            JobPhase::Closing { deadline, .. } if deadline <= now => {
+                if let Some(names) = self.descendants.name_output_writers() {
+                    let result = if self.end == Some(JobEnd::Exited(0)) { "has finished" } else { "failed" };
+                    self.warn(format!("the command {result}; ending {names}, which still had its output open"));
+                }
+                let scope = if self.must_end_all_processes() { ProcessScope::All } else { ProcessScope::OutputWriters };
+                self.stop_processes(scope, Signal::SIGTERM);
+            }
+            JobPhase::Retiring { deadline, .. } if deadline <= now => {
+                self.warn(format!("--retire did not finish within {:?} (--grace)", self.spec.grace));
+                self.stop_processes(ProcessScope::All, Signal::SIGTERM);
+            }
+            JobPhase::StoppingMpi { kill_at, .. } if kill_at <= now => {
+                self.phase = JobPhase::Stopping { scope: ProcessScope::All, kill_at };
+            }
+            JobPhase::StoppingMpi { ref mut stop, .. } => {
+                match stop.advance(now, &self.descendants, self.last_caller_frame_time.is_some()) {
+                    MpiStopProgress::Waiting => {}
+                    MpiStopProgress::RanksEnded => self.report(SupervisorMessage::StopStep(StopStep::RanksEnded)),
+                    // This is never `INT`, after which bash runs its next line if `mpirun` has exited by itself.
+                    MpiStopProgress::Finished => self.stop_processes(ProcessScope::All, Signal::SIGTERM),
+                }
+            }
+            JobPhase::Stopping { scope, .. } if self.end.is_some() && !self.descendants.is_running(scope) => {
+                self.phase = JobPhase::Done;
+            }
+            JobPhase::Stopping { kill_at, .. } if self.end.is_some() && kill_at.after(KILL_TIMEOUT) <= now => {
+                self.warn("some of the job's processes cannot be killed".to_owned());
+                self.phase = JobPhase::Done;
+            }
+            JobPhase::Stopping { scope, kill_at } if kill_at <= now => self.kill_processes(scope),
+            _ => {}
+        }
+    }
+
+    /// Whether no process may outlast the phase `Closing`: a retry would wait for it, or it may be a rank of MPI.
+    fn must_end_all_processes(&self) -> bool {
+        let has_retries_left =
+            matches!(&self.spec.detachment, Some(Detachment::Job { record, .. }) if record.has_retries_left());
+        has_retries_left || self.spec.mpi.is_some()
+    }
+
+    /// Stops all processes, in steps if MPI is running.
+    pub(super) fn stop_job(&mut self, signal: Signal) {
+        self.begin_mpi_stop(signal);
+        match self.phase {
+            JobPhase::StoppingMpi { .. } => {}
+            // The hosts of an MPI job stop each other, and a second `TERM` would end what handles the first.
+            JobPhase::Stopping { .. } if self.spec.mpi.is_some() && signal == Signal::SIGTERM => {}
+            _ => self.stop_processes(ProcessScope::All, signal),
+        }
+    }
+
+    /// Takes the first step in stopping a running MPI job, and tells the caller.
+    pub(super) fn begin_mpi_stop(&mut self, signal: Signal) {
+        let stops_in_steps = self.spec.mpi.as_ref().is_some_and(|layout| layout.stops_in_steps);
+        if !stops_in_steps || self.phase != JobPhase::Running {
+            return;
+        }
+
+        let step = match MpiStop::begin(&self.spec, self.pid, &self.descendants, signal) {
+            Some(stop) => {
+                self.phase = JobPhase::StoppingMpi { stop, kill_at: clock::now().after(self.spec.grace) };
+                StopStep::Begun
+            }
+            None => StopStep::RanksEnded,
+        };
+        self.report(SupervisorMessage::StopStep(step));
+    }
+
+    /// Sends `signal`, and then `CONT` so that suspended processes can handle it. `KILL` follows after `--grace`, which
+    /// a further call with the same scope does not extend.
+    pub(super) fn stop_processes(&mut self, scope: ProcessScope, signal: Signal) {
+        let kill_at = match self.phase {
+            JobPhase::Done => return,
+            JobPhase::StoppingMpi { kill_at, .. } => kill_at,
+            JobPhase::Stopping { scope: current, kill_at } if current == scope => kill_at,
+            _ => clock::now().after(self.spec.grace),
+        };
+
+        self.descendants.signal(scope, signal);
+        self.descendants.signal(scope, Signal::SIGCONT);
+        self.phase = JobPhase::Stopping { scope, kill_at };
+    }
+
+    fn kill_processes(&mut self, scope: ProcessScope) {
+        let processes = self.descendants.running_processes_in_scope(scope);
+        if !self.may_leave_container && processes.iter().any(|stat| containers::is_client(&stat.comm)) {
+            self.may_leave_container = true;
+            self.warn(CONTAINER_WARNING.to_owned());
+        }
+        self.descendants.signal(scope, Signal::SIGKILL);
+    }
+}
