@@ -48,7 +48,7 @@ pub(crate) fn start_supervisor() -> io::Result<()> {
 }
 
 /// Whether the user or the system has ended a job by signalling its supervisor.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Termination {
     Unsignalled,
     Cancelled,

@@ -8,6 +8,7 @@ use nix::unistd::Pid;
 
 use super::output::OUTPUT_CLOSE_TIMEOUT;
 use super::phases::JobPhase;
+use super::status::StopCause;
 use super::{Supervisor, UNIT_SIGNAL_DELAY};
 use crate::jobs::control::administrator;
 use crate::jobs::execution::channel::Event;
@@ -75,7 +76,7 @@ impl Supervisor {
     /// MPI's helper has succeeded if nothing has stopped it before the caller.
     fn stop_for_caller(&mut self, signal: Signal) {
         if self.spec.runs_mpi_helper() && self.phase == JobPhase::Running {
-            self.end_override = Some(JobEnd::Exited(0));
+            self.stop_cause = Some(StopCause::HelperDismissed);
         }
         self.stop_job(signal);
     }
@@ -141,7 +142,7 @@ impl Supervisor {
     /// Does nothing if the job is already ending for another reason.
     fn end_after_mpi_failure(&mut self, reason: String) {
         if self.phase == JobPhase::Running {
-            self.end_override = Some(JobEnd::MpiFailed(reason));
+            self.stop_cause = Some(StopCause::MpiFailure(reason));
             self.stop_job(Signal::SIGTERM);
         }
     }
@@ -152,7 +153,7 @@ impl Supervisor {
             return;
         }
 
-        self.end_override = Some(JobEnd::TimeLimit);
+        self.stop_cause = Some(StopCause::TimeLimit);
         if matches!(self.spec.role, JobRole::Worker { .. }) {
             self.stop_worker_gracefully(WorkerStopReason::TimeLimit);
         } else {

@@ -14,6 +14,7 @@ mod output;
 mod phases;
 mod retire;
 mod signals;
+mod status;
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -30,6 +31,7 @@ use self::output::spawn_output_reader;
 use self::phases::JobPhase;
 use self::retire::build_retire_command;
 use self::signals::{RECEIVED_SIGNAL, catch_signals, termination, wait_for_ending_signal};
+use self::status::{HostHistory, StopCause};
 use super::channel::{self, Event, send_to_caller, spawn_event_thread};
 use super::descendants::{Descendants, has_children, reap_child};
 use super::detach::{DetachedJob, StartFailureReport, Termination};
@@ -60,9 +62,6 @@ const UNIT_SIGNAL_DELAY: Duration = Duration::from_millis(300);
 
 /// Limits the wait for the GPUs' release. The holder may keep them for a process that the supervisor cannot see.
 const GPU_RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The status that a shell gives a command which was killed with `KILL`.
-const KILLED_EXIT_CODE: i32 = 137;
 
 pub(crate) fn supervise() -> io::Result<()> {
     writeln!(io::stdout(), "{SUPERVISOR_BANNER}")?;
@@ -135,7 +134,7 @@ pub(crate) fn supervise() -> io::Result<()> {
         open_output_count: 0,
         end: None,
         mpi_server,
-        end_override: None,
+        stop_cause: None,
         phase: JobPhase::Running,
         last_send_thread: None,
         store: None,
@@ -159,33 +158,18 @@ pub(crate) fn supervise() -> io::Result<()> {
     supervisor.spawn_child_reaper();
 
     supervisor.run();
-    // At a shutdown, systemd may signal the command first. Wait for our own signal if it would change the result.
-    let has_exited_with_zero = supervisor.end == Some(JobEnd::Exited(0));
-    let would_signal_matter = detached_job.is_some() || has_exited_with_zero;
-    if would_signal_matter && RECEIVED_SIGNAL.get().is_none() && supervisor.may_unit_be_stopping() {
-        thread::sleep(UNIT_SIGNAL_DELAY);
-    }
-    // A job that was stopped has not succeeded, even if its command answers TERM with 0.
-    if has_exited_with_zero && termination() != Termination::Unsignalled {
-        supervisor.end = Some(JobEnd::Exited(STOPPED_EXIT_CODE));
-    }
-    if supervisor.end == Some(JobEnd::Exited(0)) && supervisor.has_lost_work_on_gpus() {
-        supervisor.end = Some(JobEnd::Exited(KILLED_EXIT_CODE));
-    }
-    // Callers take `TERM` for a helper's ordinary stop, because 3.1.0 reports it so. Here it had another cause.
-    if supervisor.spec.runs_mpi_helper() && supervisor.end == Some(JobEnd::Signalled(SIGTERM)) {
-        supervisor.end = Some(JobEnd::Exited(STOPPED_EXIT_CODE));
-    }
+    let status = supervisor.final_status();
     supervisor.descendants.stop_cleanup_watchdog();
 
     // An idle timeout leaves the job's processes running, so their output needs a new reader.
     let is_output_in_use = supervisor.idle_output_limit.is_some() && supervisor.open_output_count > 0;
-    match detached_job.zip(supervisor.end.as_ref()) {
-        Some((job, end)) => {
+    match (status, detached_job) {
+        (Some(status), Some(job)) => {
             let _ = supervisor.last_send_thread.take().map(JoinHandle::join);
-            job.record_end(end, termination(), supervisor.job_report());
+            job.record_end(&status, termination(), supervisor.job_report());
         }
-        None => supervisor.report_job_end(),
+        (Some(status), None) => supervisor.report_job_end(status),
+        (None, _) => {}
     }
     if is_output_in_use { output_copies.into_iter().try_for_each(spawn_output_reader) } else { Ok(()) }
 }
@@ -215,9 +199,7 @@ struct Supervisor {
     open_output_count: u8,
     /// Set once the command itself has exited.
     end: Option<JobEnd>,
-    /// Why the supervisor has ended the job: its time limit, a failure of MPI, or the ordinary stop of MPI's helper. This
-    /// replaces the command's status.
-    end_override: Option<JobEnd>,
+    stop_cause: Option<StopCause>,
     mpi_server: Option<MpiServer>,
     phase: JobPhase,
     /// The latest thread of `write_in_order`.
@@ -252,9 +234,28 @@ impl Supervisor {
         }
 
         self.mpi_server = None;
-        if let Some(end) = self.end_override.take() {
-            self.end = Some(end);
+    }
+
+    /// Returns `None` for a shell that is still running when its caller has gone.
+    fn final_status(&mut self) -> Option<JobEnd> {
+        // At a shutdown, systemd may signal the command first. Wait for our own signal if it would change the result.
+        let end = self.history()?.apparent_end();
+        let would_signal_matter = self.spec.detachment.is_some() || end == JobEnd::Exited(0);
+        if would_signal_matter && RECEIVED_SIGNAL.get().is_none() && self.may_unit_be_stopping(&end) {
+            thread::sleep(UNIT_SIGNAL_DELAY);
         }
+
+        Some(self.history()?.status())
+    }
+
+    fn history(&self) -> Option<HostHistory> {
+        Some(HostHistory {
+            command_end: self.end.clone()?,
+            stop_cause: self.stop_cause.clone(),
+            termination: termination(),
+            has_lost_work_on_gpus: self.has_lost_work_on_gpus(),
+            runs_mpi_helper: self.spec.runs_mpi_helper(),
+        })
     }
 
     /// Records an out-of-memory kill or root's cancellation and tells the user, unless an equal or graver one is known.
@@ -298,14 +299,13 @@ impl Supervisor {
     }
 
     /// Whether systemd may be stopping the job's unit: the command died of `TERM`, or all processes were signalled.
-    fn may_unit_be_stopping(&mut self) -> bool {
-        [Some(JobEnd::Signalled(SIGTERM)), Some(JobEnd::Exited(STOPPED_EXIT_CODE))].contains(&self.end)
+    fn may_unit_be_stopping(&mut self, end: &JobEnd) -> bool {
+        matches!(end, JobEnd::Signalled(SIGTERM) | JobEnd::Exited(STOPPED_EXIT_CODE))
             || self.descendants.were_all_signalled()
     }
 
     /// Sends the result. The caller then hangs up, which here does not end the job's background processes.
-    fn report_job_end(mut self) {
-        let Some(end) = self.end.take() else { return };
+    fn report_job_end(mut self, status: JobEnd) {
         if self.last_caller_frame_time.is_none() {
             return;
         }
@@ -321,7 +321,7 @@ impl Supervisor {
         {
             self.report(SupervisorMessage::Usage(usage));
         }
-        self.report(SupervisorMessage::Ended(end));
+        self.report(SupervisorMessage::Ended(status));
 
         let send_thread = self.last_send_thread.take();
         spawn_event_thread(&self.sender, move |_| {
