@@ -1,5 +1,5 @@
 //! The caller's part in an MPI job: it carries commands from the first host to the *helpers* on the others, and their
-//! exit statuses back. It also keeps the hosts in step while the job is stopped. See [`crate::jobs::mpi`].
+//! exit statuses back. See [`crate::jobs::mpi`].
 
 use std::io;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use super::labelled::UnlabelledWriter;
 use super::remote::JobHandle;
 use super::streams::Streams;
 use crate::jobs::frames;
-use crate::jobs::mpi::{HelperCommand, StopStep};
+use crate::jobs::mpi::HelperCommand;
 use crate::os::threads;
 
 #[derive(Clone)]
@@ -64,33 +64,5 @@ impl MpiLinks {
             output: Box::new(output),
             stderr_writer: Box::new(UnlabelledWriter::Stderr),
         })
-    }
-}
-
-/// Tells the hosts of an MPI job when all of them have reached a step in stopping it.
-pub(super) struct StopBarrier<'a> {
-    jobs: &'a [JobHandle],
-    steps: Vec<Option<StopStep>>,
-}
-
-impl<'a> StopBarrier<'a> {
-    pub fn new(jobs: &'a [JobHandle]) -> Self {
-        Self { jobs, steps: vec![None; jobs.len()] }
-    }
-
-    /// A host of 3.1.0 reports no step, so nothing that it would not understand is sent before it has ended.
-    pub fn record(&mut self, host_index: usize, step: StopStep) {
-        let previous = self.common_step();
-        self.steps[host_index] = Some(step);
-
-        if let Some(step) = self.common_step()
-            && Some(step) > previous
-        {
-            self.jobs.iter().for_each(|job| job.confirm_stop_step(step));
-        }
-    }
-
-    fn common_step(&self) -> Option<StopStep> {
-        *self.steps.iter().min()?
     }
 }

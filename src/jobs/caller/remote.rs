@@ -139,12 +139,6 @@ pub(super) enum Event {
 pub(crate) struct JobHandle(Sender<Event>);
 
 impl JobHandle {
-    /// The handle of a job that is over.
-    #[cfg(test)]
-    pub(super) fn for_finished_job() -> Self {
-        Self(channel::unbounded().0)
-    }
-
     /// Gives the job up if its connection is silent and its command cannot have started.
     pub(super) fn abandon_login(&self) {
         let _ = self.0.send(Event::AbandonLogin);

@@ -1,0 +1,215 @@
+//! Follows a job on several hosts from the logins to its outcome. This state machine does no I/O: it takes the hosts'
+//! events and the caller's signals, and returns what the caller must do.
+
+use nix::sys::signal::Signal;
+use signal_hook::consts::SIGTERM;
+
+use crate::jobs::caller::remote::JobOutcome;
+use crate::jobs::frames::JobEnd;
+use crate::jobs::mpi::StopStep;
+use crate::jobs::records::HostProcess;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum JobKind {
+    /// Every host runs the command.
+    Copies,
+    /// Only the first host does.
+    Mpi,
+}
+
+pub(super) enum Event {
+    /// A rank is ready to start. It reports the port (only rank 0), and the supervisor that will keep the job, if any.
+    Ready(Option<u16>, Option<HostProcess>),
+    /// The answers to [`Action::Authorize`].
+    Authorized(u16),
+    Refused,
+    /// A host of an MPI job has come this far in stopping it.
+    StopStep(usize, StopStep),
+    Finished(usize, JobOutcome),
+    Signal(Signal),
+}
+
+pub(super) enum Action {
+    /// Ask whether the job may start with this port and supervisor. The answer must be the next event.
+    Authorize(u16, Option<HostProcess>),
+    Start(u16),
+    Stop(usize, Signal),
+    /// Stop MPI's helpers, because the command has succeeded.
+    DismissHelpers,
+    /// Tell the hosts that all of them have reached this step.
+    ConfirmStopStep(StopStep),
+    /// Tell the user that this rank has ended the job.
+    ReportFailure(usize, JobEnd),
+}
+
+pub(super) struct RankProgress {
+    kind: JobKind,
+    ranks: Vec<Rank>,
+    ready_count: usize,
+    port: Option<u16>,
+    has_started: bool,
+    /// What first made the job stop.
+    stop: Option<StopOrigin>,
+    /// The first signal that the caller has received.
+    signal: Option<Signal>,
+    /// Failures that explain the others, the latest last.
+    causes: Vec<(usize, JobOutcome)>,
+    /// In the order of their arrival.
+    failures: Vec<(usize, JobOutcome)>,
+}
+
+#[derive(Clone, Default)]
+struct Rank {
+    stop_step: Option<StopStep>,
+    has_finished: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum StopOrigin {
+    Caller,
+    /// This host of an MPI job has begun to stop it unasked.
+    Host(usize),
+}
+
+impl RankProgress {
+    pub fn new(kind: JobKind, rank_count: usize) -> Self {
+        Self {
+            kind,
+            ranks: vec![Rank::default(); rank_count],
+            ready_count: 0,
+            port: None,
+            has_started: false,
+            stop: None,
+            signal: None,
+            causes: Vec::new(),
+            failures: Vec::new(),
+        }
+    }
+
+    /// Whether the ranks were told to start.
+    pub fn has_started(&self) -> bool {
+        self.has_started
+    }
+
+    pub fn is_over(&self) -> bool {
+        self.ranks.iter().all(|rank| rank.has_finished)
+    }
+
+    /// The failures, of which the first is the job's outcome, or rank 0's success if there are none.
+    pub fn into_outcomes(self) -> Vec<(usize, JobOutcome)> {
+        let mut outcomes: Vec<_> = self.causes.into_iter().rev().chain(self.failures).collect();
+        if outcomes.is_empty() {
+            outcomes.push((0, JobOutcome::Ended(JobEnd::Exited(0))));
+        }
+        outcomes
+    }
+
+    pub fn handle_event(&mut self, event: Event, out: &mut Vec<Action>) {
+        match event {
+            Event::Ready(port, owner) => {
+                self.ready_count += 1;
+                self.port = self.port.or(port);
+                if let Some(port) = self.port
+                    && self.are_all_ready()
+                    && self.stop.is_none()
+                {
+                    out.push(Action::Authorize(port, owner));
+                }
+            }
+            Event::Authorized(port) => {
+                self.has_started = true;
+                out.push(Action::Start(port));
+            }
+            Event::Refused => self.stop_all_ranks(Signal::SIGTERM, out),
+            Event::Signal(signal) => {
+                self.signal.get_or_insert(signal);
+                self.stop_all_ranks(signal, out);
+                if !self.are_all_ready() {
+                    self.causes.push((0, JobOutcome::Cancelled(signal)));
+                }
+            }
+            Event::StopStep(rank, step) => {
+                if self.stop.is_none() {
+                    self.stop = Some(StopOrigin::Host(rank));
+                    let others = (0..self.ranks.len()).filter(|other| *other != rank);
+                    out.extend(others.map(|other| Action::Stop(other, Signal::SIGTERM)));
+                }
+                self.record_stop_step(rank, step, out);
+            }
+            Event::Finished(rank, outcome) => {
+                self.ranks[rank].has_finished = true;
+                if self.kind == JobKind::Mpi {
+                    self.record_stop_step(rank, StopStep::RanksEnded, out);
+                }
+                self.handle_outcome(rank, outcome, out);
+            }
+        }
+    }
+
+    fn handle_outcome(&mut self, rank: usize, outcome: JobOutcome, out: &mut Vec<Action>) {
+        let is_mpi_command = self.kind == JobKind::Mpi && rank == 0;
+        let is_stopped_helper = self.kind == JobKind::Mpi && rank > 0 && self.has_started && self.stop.is_some();
+
+        match outcome {
+            // `mpirun` may exit with 0 although the signal has stopped its ranks.
+            JobOutcome::Ended(JobEnd::Exited(0) | JobEnd::Signalled(SIGTERM))
+                if is_mpi_command && let Some(signal) = self.signal =>
+            {
+                self.causes.push((0, JobOutcome::Cancelled(signal)));
+            }
+            JobOutcome::Ended(JobEnd::Exited(0)) if is_mpi_command && self.stop.is_none() => {
+                self.stop = Some(StopOrigin::Caller);
+                out.push(Action::DismissHelpers);
+            }
+            JobOutcome::Ended(JobEnd::Exited(0)) => {}
+            // 3.1.0 reports the ordinary stop in this way.
+            JobOutcome::Ended(JobEnd::Signalled(SIGTERM)) if is_stopped_helper => {}
+            JobOutcome::Ended(JobEnd::TimeLimit) | JobOutcome::RanksStopped if is_stopped_helper => {
+                self.causes.push((rank, outcome));
+            }
+            _ if is_stopped_helper && self.stop == Some(StopOrigin::Host(rank)) => self.causes.push((rank, outcome)),
+            _ if is_stopped_helper => self.failures.push((rank, outcome)),
+            // These two outcomes would tell the user that nothing ran. After the start, other ranks may have run.
+            JobOutcome::Interrupted | JobOutcome::StaleConnection if self.has_started => {
+                self.handle_failure(rank, JobOutcome::Disconnected, out);
+            }
+            _ => self.handle_failure(rank, outcome, out),
+        }
+    }
+
+    /// The first failure stops all ranks.
+    fn handle_failure(&mut self, rank: usize, outcome: JobOutcome, out: &mut Vec<Action>) {
+        if self.stop.is_none() && self.ranks.len() > 1 {
+            self.stop_all_ranks(Signal::SIGTERM, out);
+            if let JobOutcome::Ended(end) = &outcome {
+                out.push(Action::ReportFailure(rank, end.clone()));
+            }
+        }
+        self.failures.push((rank, outcome));
+    }
+
+    fn stop_all_ranks(&mut self, signal: Signal, out: &mut Vec<Action>) {
+        self.stop.get_or_insert(StopOrigin::Caller);
+        out.extend((0..self.ranks.len()).map(|rank| Action::Stop(rank, signal)));
+    }
+
+    /// A host of 3.1.0 reports no step, so nothing that it would not understand is sent before it has ended.
+    fn record_stop_step(&mut self, rank: usize, step: StopStep, out: &mut Vec<Action>) {
+        let previous = self.common_stop_step();
+        self.ranks[rank].stop_step = Some(step);
+
+        if let Some(step) = self.common_stop_step()
+            && Some(step) > previous
+        {
+            out.push(Action::ConfirmStopStep(step));
+        }
+    }
+
+    fn common_stop_step(&self) -> Option<StopStep> {
+        self.ranks.iter().map(|rank| rank.stop_step).min()?
+    }
+
+    fn are_all_ready(&self) -> bool {
+        self.ready_count == self.ranks.len()
+    }
+}
