@@ -80,7 +80,7 @@ complete -c smarterSSH -l no-probe -d 'Skip the check that the host\'s sshd answ
 complete -c smarterSSH -l no-pending -d 'Do not count this login as pending load'
 complete -c smarterSSH -l sticky -d 'Prefer your usual host while it is nearly as good as the best'
 complete -c smarterSSH -l back -d 'Return to the host you used last'
-complete -c smarterSSH -l recent -d 'List the hosts of your recent logins'
+complete -c smarterSSH -l recent -d 'List the hosts of your open sessions and recent logins'
 complete -c smarterSSH -l gpu-uuid -d 'Identify NVIDIA GPUs by UUID instead of index'
 complete -c smarterSSH -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
 complete -c smarterSSH -s m -l mem -d 'Rank by available memory'

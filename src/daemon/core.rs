@@ -228,7 +228,7 @@ impl CoreThread {
         let sharing = self.settings.user_sharing;
         let gpu_locks = &mut self.gpu_locks;
         let helper_facts = &mut self.external_facts;
-        (&mut self.transport, LocalUserContext { sharing, gpu_locks, helper_facts })
+        (&mut self.transport, LocalUserContext { sharing, gpu_locks, helper_facts, sensors: &self.sensors })
     }
 
     /// The time until the next timer that needs a wake-up of its own.

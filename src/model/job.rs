@@ -365,6 +365,9 @@ pub struct JobList {
     pub omitted_jobs: u32,
     /// The slot mask of the GPUs that the user has reserved or uses on each host.
     pub own_gpus: Vec<(HostName, u32)>,
+    /// The age in seconds of the user's oldest login session on each host. Only a list of the user's own jobs has these.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub own_sessions: Vec<(HostName, u32)>,
 }
 
 #[cfg(test)]

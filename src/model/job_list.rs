@@ -4,6 +4,8 @@
 //! fetches it one *chunk* per datagram. Requests are padded so that no reply is longer, which prevents traffic
 //! amplification.
 
+use std::num::NonZeroU32;
+
 use super::job::{JobId, Resources, WaitReason};
 
 /// The most bytes of a snapshot in one reply. The request for them still fits the smallest datagram.
@@ -17,7 +19,7 @@ pub const SNAPSHOT_JOBS_MAX: usize = 2 * super::job::WAITING_JOBS_PER_USER_MAX;
 pub enum JobScope {
     /// All jobs, as the client's user may see them.
     All,
-    /// The jobs of the client's user.
+    /// The jobs of the client's user, and the age of that user's oldest login session.
     Own,
     /// No jobs, only the GPUs that the client's user has reserved or uses.
     OwnGpus,
@@ -89,6 +91,8 @@ pub struct HostJobs {
     pub users: Vec<ListedUser>,
     /// The jobs, grouped by what they have in common. This keeps a long series of similar jobs small.
     pub groups: Vec<(JobGroupAttributes, Vec<ListedJob>)>,
+    /// The age of the viewer's oldest login session, which may have ended and left a program running.
+    pub session_age_seconds: Option<NonZeroU32>,
 }
 
 /// A user in a snapshot.

@@ -94,6 +94,12 @@ impl Readings {
         self.activity.busy_cpu_hundredths
     }
 
+    /// The Unix time at which the oldest session of `user` began. It never becomes a fact.
+    #[must_use]
+    pub fn oldest_session_start(&self, user: &str) -> Option<u64> {
+        self.users.as_ref()?.oldest_session_starts.get(user).copied()
+    }
+
     /// What the daemon's warnings depend on, besides the facts.
     #[must_use]
     pub fn symptoms(&self, now: Timestamp) -> Symptoms {

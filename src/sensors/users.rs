@@ -2,12 +2,17 @@
 //!
 //! logind's format is private, so any line may be missing; a session without a user is ignored. Greeters, lock screens
 //! and service managers do not count as users. Idle time is not in these files and is not reported.
+//!
+//! After a logout, a session is *closing* for as long as something that it started still runs, such as tmux. It is then
+//! no user and takes no seat, but `smarterSSH --recent` lists it.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::{fs, io};
 
-use super::machine::{LocalMachine, try_read};
+use super::machine::{LocalMachine, read, try_read};
 use super::source::{FileVersion, SingleEntryCache};
 use super::utmp;
 use crate::os::process::privileges;
@@ -26,6 +31,8 @@ pub struct LoggedInUsers {
     pub(super) is_seat_taken: bool,
     /// The most remote logins that any one user has. Many of them suggest an account that a class shares.
     pub(super) remote_logins_per_user_max: u32,
+    /// By user name, the Unix time at which the oldest session began, including closing ones. Only logind has these.
+    pub(super) oldest_session_starts: Arc<BTreeMap<String, u64>>,
 }
 
 /// One login.
@@ -51,7 +58,11 @@ impl LoginSessionReader {
         let dir = machine.run.join("systemd/sessions");
         // logind replaces a session's file on every change, which updates the directory's timestamp.
         if let Ok(stamp) = FileVersion::read(&dir) {
-            return self.0.get_or_compute(stamp, || read_sessions(&dir).map(LoggedInUsers::from_logins));
+            return self.0.get_or_compute(stamp, || {
+                let sessions = read_sessions(&dir)?;
+                let oldest_session_starts = Arc::new(oldest_session_starts(&sessions, machine));
+                Some(LoggedInUsers { oldest_session_starts, ..LoggedInUsers::from_logins(logins_of(&sessions)) })
+            });
         }
 
         let utmp = machine.run.join("utmp");
@@ -71,7 +82,8 @@ impl LocalMachine {
     #[must_use]
     pub fn has_other_console_user(&self) -> bool {
         let sessions = read_sessions(&self.run.join("systemd/sessions"));
-        let logins = sessions.or_else(|| utmp::read_logins(&self.run.join("utmp"))).unwrap_or_default();
+        let logins = sessions.as_deref().map(logins_of);
+        let logins = logins.or_else(|| utmp::read_logins(&self.run.join("utmp"))).unwrap_or_default();
         logins.iter().any(|login| login.is_at_console && !privileges::is_current_user(login.name.as_ref()))
     }
 }
@@ -92,35 +104,75 @@ impl LoggedInUsers {
         let users: BTreeMap<String, String> = logins.into_iter().map(|login| (login.user, login.name)).collect();
         let mut names: Vec<String> = users.into_values().collect();
         names.sort_unstable();
-        Self { names, is_console_in_use, is_seat_taken, remote_logins_per_user_max }
+        Self { names, is_console_in_use, is_seat_taken, remote_logins_per_user_max, ..Self::default() }
     }
 }
 
-fn read_sessions(dir: &Path) -> Option<Vec<Login>> {
+/// The text of each session's file.
+fn read_sessions(dir: &Path) -> Option<Vec<String>> {
     let files = fs::read_dir(dir).ok()?.flatten().take(SESSIONS_MAX);
     // The directory also holds FIFOs, and opening one would block.
     let files = files.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_file()));
     // Close the directory before opening its files, in case only one descriptor is free.
     let paths: Vec<PathBuf> = files.map(|entry| entry.path()).collect();
 
-    let mut logins = Vec::new();
+    let mut sessions = Vec::new();
     for path in paths {
         match try_read(&path) {
-            Ok(text) => logins.extend(parse_session(&text)),
+            Ok(text) => sessions.push(text),
             // The session has ended, or logind is still writing its file.
             Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied) => {}
             Err(_) => return None,
         }
     }
-    Some(logins)
+    Some(sessions)
 }
 
-/// Parses a user's session, as written by `session_save` in systemd's logind-session.c.
+/// Looks up a key in a session's file, as written by `session_save` in systemd's logind-session.c.
+fn session_value<'a>(session: &'a str, key: &str) -> Option<&'a str> {
+    session.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
+}
+
+fn is_user_session(session: &str) -> bool {
+    let class = session_value(session, "CLASS").unwrap_or("user");
+    class.starts_with("user") && class != "user-incomplete"
+}
+
+fn is_closing(session: &str) -> bool {
+    session_value(session, "STATE") == Some("closing")
+}
+
+/// Omits the closing session that contains this process. The owner of a private network would otherwise find a session
+/// on every host.
+fn oldest_session_starts(sessions: &[String], machine: &LocalMachine) -> BTreeMap<String, u64> {
+    let own_cgroup = LazyCell::new(|| read(&machine.proc.join("self/cgroup")).unwrap_or_default());
+
+    let mut starts = BTreeMap::new();
+    for session in sessions.iter().filter(|session| is_user_session(session)) {
+        if is_closing(session)
+            && let Some(scope) = session_value(session, "SCOPE")
+            && own_cgroup.split(['/', '\n']).any(|part| part == scope)
+        {
+            continue;
+        }
+
+        let start_micros = session_value(session, "REALTIME").and_then(|micros| micros.parse::<u64>().ok());
+        if let (Some(user), Some(start_micros)) = (session_value(session, "USER"), start_micros) {
+            let oldest = starts.entry(user.to_owned()).or_insert(u64::MAX);
+            *oldest = u64::min(*oldest, start_micros / 1_000_000);
+        }
+    }
+    starts
+}
+
+fn logins_of(sessions: &[String]) -> Vec<Login> {
+    sessions.iter().filter_map(|session| parse_session(session)).collect()
+}
+
+/// Parses a user's session, unless it is closing.
 fn parse_session(text: &str) -> Option<Login> {
-    let value = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
-    let class = value("CLASS").unwrap_or("user");
-    let is_user_session = class.starts_with("user") && class != "user-incomplete";
-    if !is_user_session || value("STATE") == Some("closing") {
+    let value = |key| session_value(text, key);
+    if !is_user_session(text) || is_closing(text) {
         return None;
     }
 

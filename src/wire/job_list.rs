@@ -1,6 +1,8 @@
 //! Encodes the job list protocol. A daemon fetches a *snapshot* of another host's jobs in chunks, with one request and
 //! one reply datagram for each.
 
+use std::num::NonZeroU32;
+
 use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::is_unprintable;
 use crate::model::job::{JobId, Resources, WaitReason, is_valid_label};
@@ -81,8 +83,13 @@ pub(super) fn read_scope(reader: &mut Reader<'_>) -> Result<JobScope, CborError>
 #[must_use]
 pub fn encode_snapshot(snapshot: &HostJobs) -> Vec<u8> {
     let mut out = Writer::default();
-    out.array_header(7);
-    write_resources(&mut out, snapshot.capacity);
+    let session_age_seconds = snapshot.session_age_seconds.map_or(0, NonZeroU32::get);
+    out.array_with_added_number(7, session_age_seconds, |out| write_snapshot(out, snapshot));
+    out.into_bytes()
+}
+
+fn write_snapshot(out: &mut Writer, snapshot: &HostJobs) {
+    write_resources(out, snapshot.capacity);
     out.uint(snapshot.own_gpus);
     out.uint(snapshot.omitted_jobs);
 
@@ -90,7 +97,7 @@ pub fn encode_snapshot(snapshot: &HostJobs) -> Vec<u8> {
     for user in &snapshot.users {
         out.array_header(4);
         out.uint(user.tag);
-        write_user_name(&mut out, user.name.as_deref());
+        write_user_name(out, user.name.as_deref());
         out.bool(user.is_viewer);
         out.uint(user.share_thousandths);
     }
@@ -108,15 +115,15 @@ pub fn encode_snapshot(snapshot: &HostJobs) -> Vec<u8> {
             }
         });
     }
-
-    out.into_bytes()
 }
 
 /// Decodes a snapshot. Returns `None` if it is malformed or has text that is not safe to print.
 #[must_use]
 pub fn decode_snapshot(bytes: &[u8]) -> Option<HostJobs> {
     let mut reader = Reader::new(bytes);
-    let snapshot = reader.read_extensible_array(7, read_snapshot).ok()?;
+    let (mut snapshot, session_age_seconds) = reader.read_array_with_added_number(7, read_snapshot).ok()?;
+    snapshot.session_age_seconds = NonZeroU32::new(session_age_seconds);
+
     let has_valid_user_index =
         |attributes: &JobGroupAttributes| attributes.user.is_none_or(|index| (index as usize) < snapshot.users.len());
     (reader.is_empty() && snapshot.groups.iter().all(|(attributes, _)| has_valid_user_index(attributes)))
@@ -130,6 +137,7 @@ fn read_snapshot(reader: &mut Reader<'_>) -> Result<HostJobs, CborError> {
         omitted_jobs: reader.uint()?,
         users: reader.bounded_list(SNAPSHOT_JOBS_MAX, |reader| reader.read_extensible_array(4, read_user))?,
         groups: reader.bounded_list(SNAPSHOT_JOBS_MAX, read_group)?,
+        session_age_seconds: None,
     })
 }
 
@@ -267,6 +275,7 @@ mod tests {
             omitted_jobs: 1,
             users: vec![ListedUser { tag: 3, name: Some(name.to_owned()), is_viewer: true, share_thousandths: 250 }],
             groups: vec![(attributes, vec![job])],
+            session_age_seconds: NonZeroU32::new(70_000),
         }
     }
 

@@ -1,8 +1,10 @@
 //! A real unprivileged daemon on loopback, with a private home directory and fixed metrics.
 
 use std::fs::{self, DirBuilder, File, Permissions};
+use std::io::{Read, Write};
 use std::net::Ipv4Addr;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -12,6 +14,7 @@ use peermon::client::{self, Client, DaemonLocation, DaemonSelector};
 use peermon::cluster::session::format_key_file;
 use peermon::config::Environment;
 use peermon::model::NodeId;
+use peermon::wire::client::{FRAME_HEADER_LEN, Reply, Request, decode_reply, encode_request, reply_len};
 
 use super::command::{Outcome, Sandbox};
 use super::nvml;
@@ -156,6 +159,18 @@ impl Host {
 
     pub fn client(&self) -> Client {
         Client::connect(&DaemonSelector::At(DaemonLocation::Socket(self.socket())), &Environment::of_process()).unwrap()
+    }
+
+    /// Sends a request for which [`Client`] has no public method.
+    pub fn exchange(&self, request: &Request) -> Reply {
+        let mut stream = UnixStream::connect(self.socket()).unwrap();
+        stream.write_all(&encode_request(request)).unwrap();
+
+        let mut header = [0; FRAME_HEADER_LEN];
+        stream.read_exact(&mut header).unwrap();
+        let mut body = vec![0; reply_len(header).unwrap()];
+        stream.read_exact(&mut body).unwrap();
+        decode_reply(&body).unwrap()
     }
 
     /// The host's id, which depends on its address.

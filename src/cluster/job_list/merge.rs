@@ -56,6 +56,9 @@ impl JobListBuilder {
         if snapshot.own_gpus != 0 {
             self.list.own_gpus.push((host.clone(), snapshot.own_gpus));
         }
+        if let Some(age) = snapshot.session_age_seconds {
+            self.list.own_sessions.push((host.clone(), age.get()));
+        }
 
         for (attributes, jobs) in snapshot.groups {
             let user = attributes.user.and_then(|index| snapshot.users.get(index as usize));

@@ -95,6 +95,7 @@ impl LocalJobs<'_> {
             omitted_jobs,
             users: names.into_iter().map(to_listed_user).collect(),
             groups,
+            session_age_seconds: None,
         }
     }
 }

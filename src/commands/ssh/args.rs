@@ -20,7 +20,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("smarterSSH --gpu h200 --wait 2h", "Wait up to two hours for an H200."),
     ("smarterSSH ada@gpu", "Log in as ada to the best host in [pool.gpu]."),
     ("smarterSSH --back", "Return to your previous host."),
-    ("smarterSSH --recent", "List the hosts of your recent logins."),
+    ("smarterSSH --recent", "Find the host where you left tmux running."),
     ("smarterSSH -i -v -n 20", "List the 20 best hosts in a table."),
     ("smarterSSH --print -- uptime", "Print the ssh command without running it."),
 ];
@@ -62,7 +62,7 @@ pub struct SshArgs {
     /// Return to the host you used last
     #[arg(long, conflicts_with_all = ["info", "wait", "sticky"])]
     pub back: bool,
-    /// List the hosts of your recent logins
+    /// List the hosts of your open sessions and recent logins
     #[arg(long, conflicts_with_all = ["info", "print", "wait", "sticky", "back", "host", "target", "command"])]
     pub recent: bool,
     /// Identify NVIDIA GPUs by UUID instead of index

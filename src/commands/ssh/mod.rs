@@ -6,6 +6,7 @@
 pub mod args;
 mod gpus;
 pub(super) mod local;
+mod recent;
 mod reserved;
 
 use std::io::{self, IsTerminal};
@@ -16,9 +17,7 @@ use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::{HostQuery, HostTableReply};
 use crate::cli::render::names::HostNamingMode;
-use crate::cli::render::units::format_duration;
 use crate::cli::render::{self, table};
-use crate::config::Environment;
 use crate::config::values::Count;
 use crate::jobs::caller::status::io_error_mapper;
 use crate::launch::gpu_env::SelectedGpus;
@@ -26,15 +25,14 @@ use crate::launch::launcher::{Destination, HostSelectionMode, LaunchOptions, Lau
 use crate::launch::ssh::candidates::exclude_untrusted_host_names;
 use crate::launch::ssh::command::{LoginSettings, SshCommand};
 use crate::launch::ssh::last_host::{self, SessionKind};
-use crate::launch::ssh::recent_logins;
-use crate::os::{clock, logind};
+use crate::os::logind;
 use args::SshArgs;
 use gpus::SessionGpus;
 
 /// Lists hosts, prints the ssh command, or executes it. In the last case it returns only on failure.
 pub fn run(args: &SshArgs, console: &Console) -> Result<Exit, Failure> {
     if args.recent {
-        return list_recent_logins(console);
+        return recent::list(&args.client, console);
     }
 
     let result = run_with_hosts(args, console).map_err(|failure| add_port_hint(failure, &args.client));
@@ -167,23 +165,6 @@ fn list_best_hosts(args: &SshArgs, query: &HostQuery, console: &Console) -> Resu
         render::names::hosts(&rows, host_naming(args))
     };
     console.print(&text)?;
-    Ok(Exit::Success)
-}
-
-fn list_recent_logins(console: &Console) -> Result<Exit, Failure> {
-    let logins = recent_logins::load(&Environment::of_process()).map_err(io_error_mapper("read your recent logins"))?;
-    if logins.is_empty() {
-        console.info("no logins are recorded");
-        return Ok(Exit::Success);
-    }
-
-    let mut rows = vec![vec!["HOST".to_owned(), "LAST LOGIN".to_owned()]];
-    for login in logins {
-        let age = format_duration(clock::wall_seconds().saturating_sub(login.unix_seconds));
-        rows.push(vec![login.host.to_string(), format!("{age} ago")]);
-    }
-    console.print(&table::format_plain(&rows))?;
-    console.info("use --host NAME to return to one of them");
     Ok(Exit::Success)
 }
 

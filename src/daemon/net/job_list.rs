@@ -4,6 +4,7 @@
 //! is made for a *viewer*, the user who asks, so that the answering host can withhold what that user may not see.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 
 use crossbeam::channel::Sender;
 
@@ -13,6 +14,7 @@ use crate::cluster::job_list::{EncodedSnapshotsByHost, JobListEndpoint};
 use crate::cluster::membership::Membership;
 use crate::config::daemon::UserSharingSettings;
 use crate::daemon::gpu_locks::GpuLocks;
+use crate::daemon::sensors::Sensors;
 use crate::daemon::sensors::external::ExternalFacts;
 use crate::facts::{Gpus, HostFacts, host_view_from_row};
 use crate::model::job::Resources;
@@ -49,6 +51,7 @@ pub(in crate::daemon) struct LocalUserContext<'a> {
     pub sharing: UserSharingSettings,
     pub gpu_locks: &'a mut GpuLocks,
     pub helper_facts: &'a mut ExternalFacts,
+    pub sensors: &'a Sensors,
 }
 
 impl LocalUserContext<'_> {
@@ -61,6 +64,18 @@ impl LocalUserContext<'_> {
         let mut sensor_facts = HostFacts::default();
         self.helper_facts.add_to_facts(now, &mut sensor_facts);
         self.gpu_locks.other_network_gpu_users().chain(Gpus::gpu_masks_by_user(&sensor_facts)).collect()
+    }
+
+    /// The age of the viewer's oldest login session, if the viewer asks for their own jobs and `share_presence` is on.
+    /// A network without a cluster key gets no answer, because anyone could join it and ask in any name.
+    fn session_age_seconds(&self, viewer: &Viewer, has_cluster_key: bool) -> Option<NonZeroU32> {
+        if viewer.scope != JobScope::Own || !self.sharing.publishes_user_count || !has_cluster_key {
+            return None;
+        }
+
+        let start = self.sensors.oldest_session_start(viewer.name.as_deref()?)?;
+        let age = u32::try_from(clock::wall_seconds().saturating_sub(start)).unwrap_or(u32::MAX);
+        Some(NonZeroU32::new(age).unwrap_or(NonZeroU32::MIN))
     }
 }
 
@@ -204,7 +219,8 @@ fn snapshot_local_jobs(
         gpu_users: gpu_holders.chain(unreserved_gpu_users.iter().map(|(name, mask)| (name.as_str(), *mask))).collect(),
         user_shares: ledger.user_shares().collect(),
     };
-    (local_jobs.into_snapshot(viewer, query), job_count)
+    let session_age_seconds = users.session_age_seconds(viewer, membership.session().uses_cluster_key());
+    (HostJobs { session_age_seconds, ..local_jobs.into_snapshot(viewer, query) }, job_count)
 }
 
 fn capacity(host: &HostView) -> Resources {

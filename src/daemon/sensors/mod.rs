@@ -244,6 +244,11 @@ impl Sensors {
         self.shared.lock_state().metric_readings.busy_cpu_hundredths()
     }
 
+    /// The Unix time at which the oldest session of `user` began.
+    pub fn oldest_session_start(&self, user: &str) -> Option<u64> {
+        self.shared.lock_state().metric_readings.oldest_session_start(user)
+    }
+
     /// The latest readings that can announce trouble.
     pub fn symptoms(&self, now: Timestamp) -> Symptoms {
         self.shared.lock_state().metric_readings.symptoms(now)

@@ -3,6 +3,7 @@
 mod cpu_speed;
 mod host_selection;
 mod large_jobs;
+mod open_sessions;
 mod ranking;
 mod simulate;
 mod unusable_addresses;
