@@ -325,7 +325,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l no-probe -d 'Ski
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l no-pending -d 'Do not count this login as pending load'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l sticky -d 'Prefer your usual host while it is nearly as good as the best'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l back -d 'Return to the host you used last'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l recent -d 'List the hosts of your recent logins'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l recent -d 'List the hosts of your open sessions and recent logins'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l gpu-uuid -d 'Identify NVIDIA GPUs by UUID instead of index'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s m -l mem -d 'Rank by available memory'
@@ -503,7 +503,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fi
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove prepare print keys forget" -f -a "remove" -d 'Remove aliases'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove prepare print keys forget" -f -a "prepare" -d 'Record unknown host keys and test a login to every host'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove prepare print keys forget" -f -a "print" -d 'Print an alias for a laptop that connects through this host'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove prepare print keys forget" -f -a "keys" -d 'Print the known-hosts lines for a laptop\'s alias'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove prepare print keys forget" -f -a "keys" -d 'Print the known-hosts lines for a laptop\'s alias or a DNS name'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove prepare print keys forget" -f -a "forget" -d 'Make a sticky alias choose its host again'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l name -d 'Name the alias, as in `ssh lab`' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -s n -l num -l n -d 'Try at most N hosts [default: all tied for best, plus 5]' -r -f

@@ -225,8 +225,8 @@ fn check_unexecuted_command(line: &str, install_script: &str) {
         }
         // Other programs.
         Some("apt" | "dnf" | "pip" | "cargo" | "mpirun" | "parallel" | "scp" | "source" | "ssh") => {}
-        // `install_paths` runs these.
-        Some("for" | "ssh-copy-id" | "ssh-keygen") => {}
+        // `install_paths` and `one_name` run these.
+        Some("for" | "mkdir" | "ssh-copy-id" | "ssh-keygen") => {}
         Some(path) if path.contains('/') => {
             assert!(Path::new(env!("CARGO_MANIFEST_DIR")).join(path).is_file(), "{line}: no {path}");
         }

@@ -26,8 +26,8 @@ const EXAMPLES: &[(&str, &str)] = &[
     ),
     ("peermon dns-update --zone cs.example.edu --dry-run --explain", "Preview the update and explain the ranking"),
     (
-        "* * * * * /usr/local/bin/peermon dns-update --zone cs.example.edu --n 5 --cron",
-        "Run every minute from a crontab; peermon-dns.timer runs every 15 seconds",
+        "* * * * * for s in 0 15 15 15; do sleep $s; /usr/local/bin/peermon dns-update --zone cs.example.edu --n 5 --cron; done",
+        "Run every 15 seconds from a crontab, as peermon-dns.timer does",
     ),
 ];
 

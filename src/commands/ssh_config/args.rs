@@ -33,8 +33,10 @@ const SSH_CONFIG_PRINT_EXAMPLES: &[(&str, &str)] = &[
     ("peermon ssh-config print --via gate:2222 --name gpu --gpu 1", "Print an alias for hosts with a free GPU."),
 ];
 
-const SSH_CONFIG_KEYS_EXAMPLES: &[(&str, &str)] =
-    &[("peermon ssh-config keys --name big --cores 32", "Print the keys for the alias big.")];
+const SSH_CONFIG_KEYS_EXAMPLES: &[(&str, &str)] = &[
+    ("peermon ssh-config keys --name big --cores 32", "Print the keys for the alias big."),
+    ("peermon ssh-config keys --name peermon.cs.example.edu", "Print the keys for the name of dns-update."),
+];
 
 /// `peermon ssh-config`
 #[derive(Debug, Args)]
@@ -59,7 +61,7 @@ pub enum SshConfigAction {
     /// Print an alias for a laptop that connects through this host
     #[command(after_long_help = help::format_examples(SSH_CONFIG_PRINT_EXAMPLES))]
     Print(Box<PrintArgs>),
-    /// Print the known-hosts lines for a laptop's alias
+    /// Print the known-hosts lines for a laptop's alias or a DNS name
     #[command(after_long_help = help::format_examples(SSH_CONFIG_KEYS_EXAMPLES))]
     Keys(Box<LaptopArgs>),
     /// Make a sticky alias choose its host again

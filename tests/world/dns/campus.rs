@@ -117,6 +117,11 @@ fn harmless_views_are_accepted() {
 }
 
 #[test]
+fn published_host_keys_raise_no_alarm() {
+    crate::jobs::lab::run(include_str!("host_keys.bash"));
+}
+
+#[test]
 fn only_clean_night_is_silent() {
     if !skip::unless_installed(&["/usr/sbin/named"]) {
         run_on_network(concat!(include_str!("named.bash"), include_str!("night.bash")));

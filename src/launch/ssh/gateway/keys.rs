@@ -3,6 +3,8 @@
 //! The *gateway* is the lab host through which a laptop logs in. The laptop uses one *alias* for whichever host is
 //! best, so it must accept the keys of all of them under that name. The keys come from the gateway's known-hosts files;
 //! gossip supplies only the names to look up.
+//!
+//! An alias with a dot is taken for the DNS name of `dns-update`. Users append its lines to their own `known_hosts`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +14,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::render::fold::{fold_host_names, fold_with_domains};
 use crate::client::HostTable;
-use crate::launch::ssh::effective::EffectiveConfig;
+use crate::launch::ssh::effective::{EffectiveConfig, SSH_PORT};
 use crate::launch::ssh::known_hosts::{self, KeyRole, KnownHosts, KnownHostsEntry};
 use crate::model::{HostName, HostView};
 
@@ -49,11 +51,17 @@ pub(crate) fn print_known_hosts_lines(
     hosts_by_key
         .extend(all_revoked_keys.into_iter().map(|key| (KnownHostsEntry { role: KeyRole::Revoked, key }, Vec::new())));
 
+    let dns_name = dns_name(alias);
+    let patterns = dns_name.map_or_else(|| alias.to_string(), patterns_of_dns_name);
     let line = |(KnownHostsEntry { role, key }, names): (KnownHostsEntry, Vec<&str>)| match role {
-        KeyRole::Host => format!("{alias} {key} {}\n", fold_host_names(names)),
-        KeyRole::Authority => format!("@cert-authority {alias} {key}\n"),
+        KeyRole::Host => format!("{patterns} {key} {}\n", fold_host_names(names)),
+        KeyRole::Authority => format!("@cert-authority {patterns} {key}\n"),
         KeyRole::Revoked => format!("@revoked * {key}\n"),
     };
+    if dns_name.is_some() {
+        // The file that this is appended to may lack a final newline.
+        console.print("\n")?;
+    }
     console.print(&hosts_by_key.into_iter().map(line).collect::<String>())?;
 
     if !certificate_only_hosts.is_empty() {
@@ -66,8 +74,24 @@ pub(crate) fn print_known_hosts_lines(
     if hosts_without_keys.is_empty() {
         return Ok(Exit::Success);
     }
-    let hint = "verify each key by running 'ssh HOST' on the gateway, or add --exclude here and to 'ssh-config print'";
+    let hint = if dns_name.is_some() {
+        "while each host is on, run 'ssh-keyscan HOST >>~/.ssh/known_hosts', or add --exclude here and to 'dns-update'"
+    } else {
+        "verify each key by running 'ssh HOST' on the gateway, or add --exclude here and to 'ssh-config print'"
+    };
     Err(Failure::new(exit, format_args!("no trusted host key for {}", fold_with_domains(hosts_without_keys)), hint))
+}
+
+/// The alias without a final dot, if it is a full DNS name.
+fn dns_name(alias: &HostName) -> Option<&str> {
+    let name = alias.as_str().trim_end_matches('.');
+    name.contains('.').then_some(name)
+}
+
+/// Three spellings of one name, none of which can mean another machine. After a login, ssh's `UpdateHostKeys` would
+/// delete the other hosts' keys as outdated, but it leaves a name alone if its lines have more than two patterns.
+fn patterns_of_dns_name(name: &str) -> String {
+    format!("{name},{name}.,[{name}]:{SSH_PORT}")
 }
 
 /// The hosts that `connect` could choose now or later, with their ssh configuration.
