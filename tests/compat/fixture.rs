@@ -12,11 +12,11 @@ const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat/fixtures")
 /// The releases that have a directory of fixtures, oldest first.
 const RELEASES: &[&str] = &[
     "e0050a6", "11a464b", "3373d26", "9c0b05fd", "061e0e00", "3ec7c9e7", "c744625e", "c542d0c5", "2ff35741",
-    "66d9daf4", "3596dc41", "35a56bf9", "9469f4a2", "56c2fd65", "2534b8a8",
+    "66d9daf4", "3596dc41", "35a56bf9", "9469f4a2", "56c2fd65", "2534b8a8", "e14253e7",
 ];
 
 /// The oldest release that must work beside this version. Earlier ones have only the fixtures of their stored files.
-const OLDEST_COMPATIBLE_RELEASE: &str = "2534b8a8";
+const OLDEST_COMPATIBLE_RELEASE: &str = "e14253e7";
 
 pub fn directory(release: &str) -> PathBuf {
     Path::new(ROOT).join(release)

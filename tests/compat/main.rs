@@ -9,6 +9,7 @@ mod flags;
 mod frames;
 mod gpu_facts;
 mod gpu_locks;
+mod gpu_shares;
 mod host;
 mod job_records;
 mod jobs;
@@ -91,6 +92,7 @@ recorders! {
     record_sweep: sweeps::record,
     record_saved_scripts: saved_scripts::record,
     record_limited_jobs: limited_jobs::record,
+    record_gpu_shares: gpu_shares::record,
     record_retry: retries::record,
     record_month: stored_files::record_month,
     record_recent_logins: stored_files::record_recent_logins,
