@@ -314,7 +314,6 @@ impl Client {
             | Reply::PlacedOn(_)
             | Reply::Checkup(_)
             | Reply::Ack
-            | Reply::Claimed(_)
             | Reply::Queue(_)
             | Reply::Jobs(_)
             | Reply::GpuProcesses(_)

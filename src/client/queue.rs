@@ -67,7 +67,7 @@ impl Client {
         }
     }
 
-    /// Like [`Client::claim`], for a host that advertises fair queueing.
+    /// Asks `host` to reserve resources for `job`. Returns `None` until that host has answered, so repeat the call.
     pub(crate) fn claim_for_job(
         &mut self,
         host: NodeId,

@@ -11,7 +11,7 @@ use crate::config::DaemonSettings;
 use crate::config::seeds::HostAddress;
 use crate::facts::FactSource;
 use crate::model::reservation::{QueueRequest, SubscriptionTopic};
-use crate::model::{BackfillMessage, Claim, NetworkList, NodeId, OptionalFacts};
+use crate::model::{BackfillMessage, NetworkList, NodeId, OptionalFacts};
 use crate::scheduler::placement::pending::{AdvertisedJobs, ClientProcess, UserId};
 use crate::wire::client::Reply;
 
@@ -50,9 +50,7 @@ pub(super) struct ReloadedConfig {
 /// A local client's request concerning reservations of GPUs, CPUs or memory.
 #[derive(Clone, Debug)]
 pub(super) enum ReservationOperation {
-    /// Asks this or another host for a reservation.
-    Claim(NodeId, Claim),
-    /// Uses this daemon's queue of waiting jobs, or claims or holds a reservation with a job's details.
+    /// Uses this daemon's queue of waiting jobs, or claims or holds a job's reservation.
     Queue(QueueRequest),
     /// Ends the reservation with this request number.
     Release(u64),

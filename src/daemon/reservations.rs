@@ -131,10 +131,6 @@ impl ReservationService {
         let pid = if call.client.is_identified() { u32::try_from(call.client.process).ok() } else { None };
 
         let reply = transport.membership.update_reservations(now, |endpoint| match call.operation {
-            ReservationOperation::Claim(host, claim) => {
-                let answer = endpoint.forward_claim(now, local_id, &OutgoingClaim { host, claim, details: None }, pid);
-                Reply::Claimed(answer.map(|(answer, _)| answer))
-            }
             ReservationOperation::Queue(request) => self.answer_queue_request(endpoint, local_id, uid, pid, request),
             ReservationOperation::Subscribe(SubscriptionTopic::Queue(token)) => {
                 endpoint.queue.record_activity(read_clocks(), QueueClient { uid, token, pid });
@@ -188,7 +184,7 @@ impl ReservationService {
                 // While the user's name is being looked up, the claim is not forwarded and has no answer. The client
                 // repeats it until it gets one.
                 let answer = self.names.name_or_uid_fallback(time.now, uid).and_then(|user| {
-                    let details = Some(endpoint.queue.claim_details(time, uid, user, &job, intent));
+                    let details = endpoint.queue.claim_details(time, uid, user, &job, intent);
                     endpoint.forward_claim(time.now, local_id, &OutgoingClaim { host, claim, details }, pid)
                 });
                 let (answer, details) = answer.unzip();

@@ -5,7 +5,6 @@
 //!
 //! The host either *grants* the claim or refuses it for now. See `docs/internals/reservations.md`.
 
-use super::NodeId;
 use super::job::{JobId, WaitReason};
 
 /// A reservation request.
@@ -91,27 +90,6 @@ pub struct ClaimDetails {
 pub const INTERACTIVE_HEAD_START_MICROS: u64 = 10 * 365 * 24 * 3_600 * 1_000_000;
 
 impl ClaimDetails {
-    /// The details of a *plain* claim, which comes without any. All such claims from `sender` count as one user.
-    ///
-    /// Both times are the latest possible, so the claim is served last among equals, and does not look interactive.
-    #[must_use]
-    pub fn of_plain_claim(sender: NodeId, claim: Claim) -> Self {
-        Self {
-            user: sender.to_string(),
-            job: JobId::from_random(claim.request),
-            cpus: 0,
-            memory_mib: 0,
-            min_free_memory_mib: 0,
-            hosts: 1,
-            time_limit_seconds: None,
-            submitted_unix_micros: u64::MAX,
-            turn_unix_seconds: u64::MAX,
-            followers: 0,
-            intent: ClaimIntent::default(),
-            gpu_share_mib: 0,
-        }
-    }
-
     /// Whether the request is interactive, which shows as an apparent wait of ten years. Five are enough here, in case
     /// the clock has changed.
     #[must_use]

@@ -6,7 +6,7 @@
 
 use std::net::SocketAddr;
 
-use super::claim::{Claim, ClaimAnswer, DetailedAnswer, DetailedClaim};
+use super::claim::{ClaimAnswer, DetailedAnswer, DetailedClaim};
 use super::history::BackfillMessage;
 use super::job_list::JobListMessage;
 use super::node::{NodeId, PublicKey, SessionId, Version};
@@ -145,9 +145,7 @@ pub enum Message {
         /// The version of the receiver's report or departure that the sender holds.
         version: Version,
     },
-    /// A request to reserve resources on the receiver.
-    Claim(Claim),
-    /// The reply to [`Message::Claim`].
+    /// Tells a waiter that was refused to ask again now.
     Claimed {
         /// The request id of the claim.
         request: u64,
@@ -208,7 +206,6 @@ impl Message {
             | Self::Inquire(_)
             | Self::Answer { .. }
             | Self::YourVersion { .. }
-            | Self::Claim(_)
             | Self::DetailedClaims(_)
             | Self::Claimed { .. }
             | Self::DetailedAnswers(_)
@@ -234,7 +231,6 @@ impl Message {
             | Self::Inquire(_)
             | Self::Answer { .. }
             | Self::YourVersion { .. }
-            | Self::Claim(_)
             | Self::DetailedClaims(_)
             | Self::Claimed { .. }
             | Self::DetailedAnswers(_)
@@ -277,7 +273,6 @@ impl Message {
             | Self::Ping { .. }
             | Self::Inquire(_)
             | Self::YourVersion { .. }
-            | Self::Claim(_)
             | Self::DetailedClaims(_)
             | Self::JobList(JobListMessage::Request(_))
             | Self::Past(BackfillMessage::Asked(_)) => false,

@@ -473,7 +473,6 @@ fn message_kind_name(message: &Message) -> &'static str {
         Message::Inquire(_) => "inquire",
         Message::Answer { .. } => "answer",
         Message::YourVersion { .. } => "your version",
-        Message::Claim(_) => "claim",
         Message::Claimed { .. } => "claimed",
         Message::DetailedClaims(_) => "detailed claims",
         Message::DetailedAnswers(_) => "detailed answers",

@@ -427,7 +427,6 @@ impl TrafficGenerator {
             | Message::Pong { .. }
             | Message::Answer { .. }
             | Message::YourVersion { .. }
-            | Message::Claim(_)
             | Message::Claimed { .. }
             | Message::DetailedClaims(_)
             | Message::DetailedAnswers(_)

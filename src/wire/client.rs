@@ -5,9 +5,8 @@
 
 use crate::facts::{AUTHOR_LEN_MAX, REASON_CHARS_MAX};
 use crate::model::{
-    BlockedOperation, Checkup, Claim, ClaimAnswer, DaemonStatus, HistoryPeriod, HistoryQuery, HistoryReply,
-    HistorySummary, HostName, HostView, NodeId, OptionalFacts, PLACEMENT_CANDIDATES_MAX, PlacementCandidate,
-    UnobservedPeriod,
+    BlockedOperation, Checkup, DaemonStatus, HistoryPeriod, HistoryQuery, HistoryReply, HistorySummary, HostName,
+    HostView, NodeId, OptionalFacts, PLACEMENT_CANDIDATES_MAX, PlacementCandidate, UnobservedPeriod,
 };
 
 use serde::{Deserialize, Serialize};
@@ -17,7 +16,7 @@ pub use super::refusal::DRAIN_NOT_SAVED_MESSAGE;
 use super::refusal::UNKNOWN_FRAME_PREFIX;
 pub(crate) use super::refusal::{HISTORY_DISABLED_MESSAGE, NEEDS_PRIVILEGE_MESSAGE, PRIVATE_DAEMON_PREFIX, Refusal};
 pub use super::table::{EncodedRow, TimeAdjustedRow};
-use super::{claim, hold, job_list, queue, table};
+use super::{hold, job_list, queue, table};
 use crate::model::cbor::check_unique;
 use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::gpu_id::GpuId;
@@ -55,8 +54,6 @@ pub enum Request {
     SubmitFacts(OptionalFacts),
     /// Drains this host, or undrains it if `None`.
     Drain(Option<DrainOrder>),
-    /// Requests a reservation on a host. The client repeats it until that host has answered.
-    Claim(NodeId, Claim),
     /// Queries the history.
     History(HistoryQuery),
     /// The hourly history of one host or, without a name, the events of all hosts.
@@ -147,8 +144,6 @@ pub enum Reply {
     Checkup(Box<Checkup>),
     /// To [`Request::SubmitFacts`] and other requests that return no data. It also signals a subscribed event.
     Ack,
-    /// To [`Request::Claim`]; `None`: that host has not answered yet.
-    Claimed(Option<ClaimAnswer>),
     /// To [`Request::History`] and [`Request::HistoryPeriod`].
     History(Box<HistoryReply>),
     /// To [`Request::HistorySummary`].
@@ -207,7 +202,6 @@ mod request {
     pub const SUBMIT_FACTS_CODE: u64 = 4;
     pub const DRAIN_CODE: u64 = 5;
     pub const UNDRAIN_CODE: u64 = 6;
-    pub const REQUEST_RESERVATION_CODE: u64 = 7;
     pub const HOST_HISTORY_CODE: u64 = 8;
     pub const HISTORY_SNAPSHOT_CODE: u64 = 9;
     pub const EVENTS_CODE: u64 = 10;
@@ -238,7 +232,6 @@ mod reply {
     pub const PLACEMENTS_RECORDED_CODE: u64 = 3;
     pub const DIAGNOSTICS_CODE: u64 = 4;
     pub const ACK_CODE: u64 = 5;
-    pub const RESERVATION_ANSWER_CODE: u64 = 6;
     pub const HISTORY_CODE: u64 = 7;
     pub const HISTORY_SUMMARY_CODE: u64 = 40;
     pub const HISTORY_GAPS_CODE: u64 = 43;
@@ -297,10 +290,6 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
         Request::GpuIds => frame(0, request::GPU_IDS_CODE, |_| {}),
         Request::MachineIdentity => frame(0, request::MACHINE_IDENTITY_CODE, |_| {}),
         Request::Drain(None) => frame(0, request::UNDRAIN_CODE, |_| {}),
-        Request::Claim(host, claim_request) => frame(5, request::REQUEST_RESERVATION_CODE, |out| {
-            out.id(*host);
-            claim::write(out, claim_request);
-        }),
         Request::History(HistoryQuery::Host(name)) => {
             frame(1, request::HOST_HISTORY_CODE, |out| out.text(name.as_str()))
         }
@@ -370,9 +359,6 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
         request::GPU_IDS_CODE => fields.read(0, |_| Ok(Request::GpuIds)),
         request::MACHINE_IDENTITY_CODE => fields.read(0, |_| Ok(Request::MachineIdentity)),
         request::UNDRAIN_CODE => fields.read(0, |_| Ok(Request::Drain(None))),
-        request::REQUEST_RESERVATION_CODE => {
-            fields.read(5, |reader| Ok(Request::Claim(reader.id()?, claim::read(reader)?)))
-        }
         request::HOST_HISTORY_CODE => fields.read(1, |reader| Ok(Request::History(HistoryQuery::Host(reader.name()?)))),
         request::HISTORY_SNAPSHOT_CODE => {
             fields.read(1, |reader| Ok(Request::History(HistoryQuery::Then(reader.uint()?))))
@@ -418,7 +404,6 @@ pub fn encode_reply(reply: &Reply) -> Vec<u8> {
         Reply::GpuIds(ids) => frame(1, reply::GPU_IDS_CODE, |out| out.bytes(&GpuId::encode_all(ids))),
         Reply::MachineIdentity(identity) => frame(1, reply::MACHINE_IDENTITY_CODE, |out| out.bytes(identity)),
         Reply::Ack => frame(0, reply::ACK_CODE, |_| {}),
-        Reply::Claimed(answer) => frame(2, reply::RESERVATION_ANSWER_CODE, |out| claim::write_answer(out, *answer)),
         Reply::History(history) => frame(1, reply::HISTORY_CODE, |out| out.serde_value(history)),
         Reply::HistorySummary(summary) => frame(1, reply::HISTORY_SUMMARY_CODE, |out| out.serde_value(summary)),
         Reply::HistoryGaps(gaps) => frame(1, reply::HISTORY_GAPS_CODE, |out| out.serde_value(gaps)),
@@ -456,7 +441,6 @@ pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
         }
         reply::MACHINE_IDENTITY_CODE => fields.read(1, |reader| Ok(Reply::MachineIdentity(reader.bytes()?.to_vec()))),
         reply::ACK_CODE => fields.read(0, |_| Ok(Reply::Ack)),
-        reply::RESERVATION_ANSWER_CODE => fields.read(2, |reader| Ok(Reply::Claimed(claim::read_answer(reader)?))),
         reply::HISTORY_SUMMARY_CODE => fields.read(1, |reader| Ok(Reply::HistorySummary(reader.serde_value()?))),
         reply::HISTORY_GAPS_CODE => fields.read(1, |reader| Ok(Reply::HistoryGaps(reader.serde_value()?))),
         reply::HISTORY_CODE => fields.read(1, |reader| Ok(Reply::History(reader.serde_value()?))),

@@ -54,7 +54,8 @@ mod kind {
     pub const RECEIVER_RECORD_VERSION_CODE: u64 = 15;
     /// [`super::super::notice`]
     pub const HIGHEST_COUNTER_NOTICE_CODE: u64 = 16;
-    pub const RESERVATION_REQUEST_CODE: u64 = 17;
+    /// A claim without its job, which no release since 4.0.0 sends.
+    pub const RETIRED_CLAIM_CODE: u64 = 17;
     pub const RESERVATION_ANSWER_CODE: u64 = 18;
     pub const BACKFILL_REQUEST_CODE: u64 = 19;
     pub const BACKFILL_REPLY_CODE: u64 = 20;
@@ -121,9 +122,6 @@ pub fn encode(message: &Message, max: usize) -> Vec<Vec<u8>> {
         }
         Message::YourVersion { version } => {
             encode_as_single_datagram(2, kind::RECEIVER_RECORD_VERSION_CODE, |out| out.version(*version))
-        }
-        Message::Claim(request) => {
-            encode_as_single_datagram(4, kind::RESERVATION_REQUEST_CODE, |out| claim::write(out, request))
         }
         Message::Claimed { request, answer } => encode_as_single_datagram(3, kind::RESERVATION_ANSWER_CODE, |out| {
             out.uint(*request);
@@ -192,7 +190,6 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
             Message::Answer { token: reader.uint()?, verdict: read_probe_result(reader)? }
         }
         (kind::RECEIVER_RECORD_VERSION_CODE, 2) => Message::YourVersion { version: reader.version()? },
-        (kind::RESERVATION_REQUEST_CODE, 4) => Message::Claim(claim::read(reader)?),
         (kind::RESERVATION_ANSWER_CODE, 3) => {
             let request = reader.uint()?;
             Message::Claimed { request, answer: claim::read_answer(reader)?.ok_or(CborError::OutOfRange)? }
@@ -212,9 +209,8 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
         (kind::BACKFILL_REQUEST_CODE, 1) => Message::Past(BackfillMessage::Asked(reader.bytes()?.into())),
         (kind::BACKFILL_REPLY_CODE, 1) => Message::Past(BackfillMessage::Told(reader.bytes()?.into())),
         // A replay notice is not a `Message`; `wire::notice` decodes it.
-        (kind, _) if kind == kind::HIGHEST_COUNTER_NOTICE_CODE || kind > kind::HIGHEST_KNOWN_CODE => {
-            return Err(DecodeError::UnknownKind);
-        }
+        (kind::HIGHEST_COUNTER_NOTICE_CODE | kind::RETIRED_CLAIM_CODE, _) => return Err(DecodeError::UnknownKind),
+        (kind, _) if kind > kind::HIGHEST_KNOWN_CODE => return Err(DecodeError::UnknownKind),
         _ => return Err(DecodeError::Malformed),
     };
 

@@ -109,6 +109,7 @@ fn malformed_plaintexts_are_rejected() {
     assert_decode_error("83 0e 07 02", OutOfRange); // a third verdict
     assert_decode_error("84 00 02 02 80", OutOfRange); // a third urgency
     assert_decode_error("82 10 07", UnknownKind);
+    assert_decode_error("85 11 07 03 01 f4", UnknownKind); // a claim without its job
     assert_decode_error("81 1b ffffffffffffffff", UnknownKind);
 }
 

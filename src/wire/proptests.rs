@@ -132,7 +132,6 @@ fn memory_usage(message: &Message) -> usize {
             | Message::Inquire(_)
             | Message::Answer { .. }
             | Message::YourVersion { .. }
-            | Message::Claim(_)
             | Message::Claimed { .. }
             | Message::JobList(_)
             | Message::Past(_) => 0,

@@ -291,11 +291,6 @@ fn range_requests() -> impl Strategy<Value = Message> {
     })
 }
 
-fn arbitrary_claim() -> impl Strategy<Value = Claim> {
-    let claim = (arbitrary_u64(), 0..=Claim::ALL, 0..=16u8, any::<bool>());
-    claim.prop_map(|(request, fitting, count, waits)| Claim { request, fitting, count, waits })
-}
-
 fn claim_answers() -> impl Strategy<Value = ClaimAnswer> {
     prop_oneof![(0..=Claim::ALL).prop_map(ClaimAnswer::Given), arbitrary_u32().prop_map(ClaimAnswer::NotNow)]
 }
@@ -331,7 +326,6 @@ pub fn messages() -> impl Strategy<Value = Message> {
         (arbitrary_u32(), probe_result)
             .prop_map(|(token, probe_result)| Message::Answer { token, verdict: probe_result }),
         versions().prop_map(|version| Message::YourVersion { version }),
-        arbitrary_claim().prop_map(Message::Claim),
         (arbitrary_u64(), claim_answers()).prop_map(|(request, answer)| Message::Claimed { request, answer }),
         (any::<bool>(), vec(any::<u8>(), 0..900)).prop_map(|(is_request, bytes)| {
             let bytes = bytes.into();
@@ -469,7 +463,6 @@ pub fn requests() -> impl Strategy<Value = Request> {
         1 => Just(Request::Hosts),
         1 => Just(Request::Status),
         1 => Just(Request::Checkup),
-        1 => (ids(), arbitrary_claim()).prop_map(|(host, claim)| Request::Claim(host, claim)),
         1 => prop_oneof![Just(HistoryQuery::Events), arbitrary_u32().prop_map(HistoryQuery::Then), "[a-z]{1,9}".prop_map(|name| HistoryQuery::Host(name.parse().expect("a valid host name")))].prop_map(Request::History),
         2 => placements.prop_map(|(ids, counts)| {
             Request::Place(ids.into_iter().zip(counts).map(|(id, count)| Placement { id, count }).collect())

@@ -43,7 +43,7 @@ fn facts_with_gpus(count: usize, free: usize) -> HostFacts {
     facts
 }
 
-/// The claim of `host` for one GPU of host 0. Hosts 4 and 8 send no details.
+/// The claim of `host` for one GPU of host 0.
 fn gpu_claim(fleet: &Fleet, host: usize) -> OutgoingClaim {
     let request = RequestId { expects_holder: true, waiter: host as u32, attempt: 0 }.encode();
     let details = ClaimDetails {
@@ -60,11 +60,7 @@ fn gpu_claim(fleet: &Fleet, host: usize) -> OutgoingClaim {
         intent: ClaimIntent::default(),
         gpu_share_mib: 0,
     };
-    OutgoingClaim {
-        host: fleet.id(0),
-        claim: Claim { request, fitting: 0b1111, count: 1, waits: false },
-        details: (!host.is_multiple_of(4)).then_some(details),
-    }
+    OutgoingClaim { host: fleet.id(0), claim: Claim { request, fitting: 0b1111, count: 1, waits: false }, details }
 }
 
 /// Hosts 1 to 9 each claim one GPU of host 0 at the same time. Returns the answers received within two seconds.

@@ -174,9 +174,6 @@ impl RequestHandler {
                 Err(error) => Reply::Refused(format!("cannot identify this machine: {error}")),
             },
             Request::Drain(order) => self.drain(client, is_admin, order),
-            Request::Claim(host, claim) => {
-                self.handle_reservation_request(now, client, ReservationOperation::Claim(host, claim))
-            }
             Request::Queue(request) => {
                 self.handle_reservation_request(now, client, ReservationOperation::Queue(request))
             }

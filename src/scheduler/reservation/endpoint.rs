@@ -11,7 +11,7 @@ use super::forwarder::{ClaimForwarder, OutgoingClaim};
 use super::ledger::ReservationLedger;
 use super::local_queue::LocalQueue;
 use super::outbox::ClaimOutbox;
-use crate::model::job::{AnswerDetails, ClaimDetails, DetailedAnswer, DetailedClaim};
+use crate::model::job::{AnswerDetails, DetailedAnswer, DetailedClaim};
 use crate::model::reservation::{RETRY_NOW_BIT, RETRY_SOON_BIT, RequestId, SubscriptionTopic};
 use crate::model::{ClaimAnswer, Message, NodeId, Timestamp};
 
@@ -79,11 +79,6 @@ impl ReservationEndpoint {
     /// Handles a message from host `sender`, and returns the reply. Messages that do not concern reservations are ignored.
     pub fn receive_message(&mut self, now: Timestamp, sender: NodeId, message: &Message) -> Option<Message> {
         match message {
-            Message::Claim(claim) => {
-                let details = ClaimDetails::of_plain_claim(sender, *claim);
-                let (answer, _) = self.ledger.answer_claim(now, sender, *claim, &details);
-                return Some(Message::Claimed { request: claim.request, answer });
-            }
             Message::DetailedClaims(claims) => {
                 let answer = |DetailedClaim { claim, details }: &DetailedClaim| {
                     let (answer, details) = self.ledger.answer_claim(now, sender, *claim, details);
@@ -177,8 +172,7 @@ impl ReservationEndpoint {
                 continue;
             }
 
-            let details = outgoing.details.unwrap_or_else(|| ClaimDetails::of_plain_claim(local_id, outgoing.claim));
-            let (answer, details) = self.ledger.answer_claim(now, local_id, outgoing.claim, &details);
+            let (answer, details) = self.ledger.answer_claim(now, local_id, outgoing.claim, &outgoing.details);
             self.forwarder.receive_answer(local_id, outgoing.claim.request, answer, details);
         }
     }
@@ -186,7 +180,7 @@ impl ReservationEndpoint {
 
 #[cfg(test)]
 mod tests {
-    use super::super::forwarder::tests::{HOST, NOW, details, structured_claim};
+    use super::super::forwarder::tests::{HOST, NOW, details, message_with, structured_claim};
     use super::super::ledger::ReservationOwner;
     use super::*;
     use crate::model::job::{JobId, default_hosted_job};
@@ -198,32 +192,12 @@ mod tests {
     fn ticks_cancel_a_dead_waiter() {
         let mut endpoint = ReservationEndpoint::new(NOW);
         let claim = structured_claim(1);
-        endpoint.forward_claim(NOW, LOCAL, &OutgoingClaim { host: HOST, claim, details: None }, Some(9));
-        assert_eq!(endpoint.take_outgoing_messages(NOW, LOCAL), [(HOST, Message::Claim(claim))]);
+        endpoint.forward_claim(NOW, LOCAL, &OutgoingClaim { host: HOST, claim, details: details() }, Some(9));
+        assert_eq!(endpoint.take_outgoing_messages(NOW, LOCAL), [(HOST, message_with(claim))]);
 
         for now in [NOW, NOW.after(TICK_INTERVAL)] {
             endpoint.tick(now, |_| false);
-            assert_eq!(endpoint.take_outgoing_messages(now, LOCAL), [(HOST, Message::Claim(claim.cancellation()))]);
-        }
-    }
-
-    #[test]
-    fn plain_and_detailed_claims_share_one_ledger() {
-        let now = NOW.after(Duration::from_secs(60));
-        let mut endpoint = ReservationEndpoint::new(NOW);
-        endpoint.ledger.record_gpu_sample(now, (1, 1));
-        let detailed = structured_claim(1);
-        let plain = structured_claim(2);
-        let claims = Message::DetailedClaims(vec![DetailedClaim { claim: detailed, details: details() }]);
-        endpoint.receive_message(now, HOST, &claims);
-
-        for (claim, answer) in [
-            (plain, ClaimAnswer::NotNow(0)),
-            (detailed.cancellation(), ClaimAnswer::Given(0)),
-            (plain, ClaimAnswer::Given(1)),
-        ] {
-            let reply = endpoint.receive_message(now, HOST, &Message::Claim(claim));
-            assert_eq!(reply, Some(Message::Claimed { request: claim.request, answer }));
+            assert_eq!(endpoint.take_outgoing_messages(now, LOCAL), [(HOST, message_with(claim.cancellation()))]);
         }
     }
 

@@ -45,8 +45,8 @@ pub struct OutgoingClaim {
     pub host: NodeId,
     /// The claim.
     pub claim: Claim,
-    /// `None` for a *plain* claim, which only a command of 3.1.0 sends, to cancel on a signal.
-    pub details: Option<ClaimDetails>,
+    /// The job.
+    pub details: ClaimDetails,
 }
 
 #[derive(Clone, Debug)]
@@ -83,17 +83,16 @@ impl ForwardedClaim {
 impl OutgoingClaim {
     /// Whether an answer to one claim also answers the other.
     fn is_same_request_as(&self, other: &Self) -> bool {
-        let intent = |outgoing: &Self| outgoing.details.as_ref().map(|details| details.intent);
-        self.claim == other.claim && intent(self) == intent(other)
+        self.claim == other.claim && self.details.intent == other.details.intent
     }
 
     /// Whether this refusal may be repeated to the client without asking the host, which will send a wake-up.
     ///
-    /// That needs a claim with details that waits in the host's queue. A claim with an empty `fitting` mask only keeps
+    /// That needs a claim that waits in the host's queue. A claim with an empty `fitting` mask only keeps
     /// its position there, and does not qualify. The host must not have said to retry soon, or that it could grant the
     /// request (a shortfall of zero).
     fn is_cacheable_refusal(&self, answer: ClaimAnswer, details: AnswerDetails) -> bool {
-        let is_queued = self.details.is_some() && self.claim.waits && self.claim.fitting != 0;
+        let is_queued = self.claim.waits && self.claim.fitting != 0;
         is_queued
             && details.shortfall != Some(0)
             && matches!(answer, ClaimAnswer::NotNow(flags) if flags & RETRY_SOON_BIT == 0)
@@ -216,9 +215,7 @@ impl ClaimForwarder {
 
             if !*liveness_by_pid.entry(pid).or_insert_with(|| is_alive(pid)) {
                 tracked_claim.outgoing.claim = tracked_claim.outgoing.claim.cancellation();
-                if let Some(details) = &mut tracked_claim.outgoing.details {
-                    details.intent = ClaimIntent::default();
-                }
+                tracked_claim.outgoing.details.intent = ClaimIntent::default();
                 tracked_claim.pid = None;
                 tracked_claim.sent_at = now;
                 tracked_claim.state = ClaimState::Sent;
@@ -242,7 +239,8 @@ impl ClaimForwarder {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::model::job::JobId;
+    use crate::model::Message;
+    use crate::model::job::{DetailedClaim, JobId};
     use crate::model::reservation::RequestId;
 
     pub const HOST: NodeId = NodeId::from_u64(1);
@@ -271,12 +269,16 @@ pub(super) mod tests {
         }
     }
 
-    fn plain(claim: Claim) -> OutgoingClaim {
-        OutgoingClaim { host: HOST, claim, details: None }
+    pub fn message_with(claim: Claim) -> Message {
+        Message::DetailedClaims(vec![DetailedClaim { claim, details: details() }])
+    }
+
+    fn to_host(claim: Claim) -> OutgoingClaim {
+        OutgoingClaim { host: HOST, claim, details: details() }
     }
 
     fn detailed(details: ClaimDetails) -> OutgoingClaim {
-        OutgoingClaim { host: HOST, claim: structured_claim(1), details: Some(details) }
+        OutgoingClaim { host: HOST, claim: structured_claim(1), details }
     }
 
     /// A forwarder whose client has collected this refusal of `outgoing`.
@@ -310,16 +312,15 @@ pub(super) mod tests {
         assert!(woken.receive_wake_up(HOST, outgoing.claim.request));
         assert_eq!(woken.claim(NOW, &outgoing, None), None);
         assert_eq!(refused(&outgoing, RETRY_SOON_BIT).claim(NOW, &outgoing, None), None);
-        assert_eq!(refused(&plain(outgoing.claim), 0).claim(NOW, &plain(outgoing.claim), None), None);
     }
 
     /// What a client collects if it returns `pause` after its claim.
     fn collect_after(pause: Duration, claim: Claim, answer: ClaimAnswer) -> Option<ClaimAnswer> {
         let mut forwarder = ClaimForwarder::default();
-        forwarder.claim(NOW, &plain(claim), Some(9));
+        forwarder.claim(NOW, &to_host(claim), Some(9));
         forwarder.receive_answer(HOST, claim.request, answer, NO_DETAILS);
         forwarder.tick(NOW.after(pause));
-        forwarder.claim(NOW.after(pause), &plain(claim), Some(9)).map(|(answer, _)| answer)
+        forwarder.claim(NOW.after(pause), &to_host(claim), Some(9)).map(|(answer, _)| answer)
     }
 
     #[test]
@@ -356,21 +357,21 @@ pub(super) mod tests {
     #[test]
     fn cancellation_ack_is_not_mistaken_for_gpu_grant() {
         let mut forwarder = ClaimForwarder::default();
-        forwarder.claim(NOW, &plain(CLAIM.cancellation()), None);
+        forwarder.claim(NOW, &to_host(CLAIM.cancellation()), None);
         for _ in 0..2 {
             forwarder.receive_answer(HOST, 7, ClaimAnswer::Given(0), NO_DETAILS);
-            assert_eq!(forwarder.claim(NOW, &plain(CLAIM), None), None);
+            assert_eq!(forwarder.claim(NOW, &to_host(CLAIM), None), None);
         }
     }
 
     #[test]
     fn cancellation_is_sent_until_acknowledged() {
         let mut forwarder = ClaimForwarder::default();
-        forwarder.claim(NOW, &plain(CLAIM), None);
+        forwarder.claim(NOW, &to_host(CLAIM), None);
         forwarder.receive_answer(HOST, 7, ClaimAnswer::NotNow(0), NO_DETAILS);
-        forwarder.claim(NOW, &plain(CLAIM.cancellation()), None);
+        forwarder.claim(NOW, &to_host(CLAIM.cancellation()), None);
         forwarder.tick(NOW);
-        assert_eq!(forwarder.take_outbox(), [CLAIM, CLAIM.cancellation(), CLAIM.cancellation()].map(plain));
+        assert_eq!(forwarder.take_outbox(), [CLAIM, CLAIM.cancellation(), CLAIM.cancellation()].map(to_host));
         forwarder.receive_answer(HOST, 7, ClaimAnswer::Given(0), NO_DETAILS);
         assert!(forwarder.is_idle());
     }
@@ -379,35 +380,28 @@ pub(super) mod tests {
     fn claims_beyond_the_limit_are_refused() {
         let mut forwarder = ClaimForwarder::default();
         for request in 100..100 + CLAIMS_MAX as u64 {
-            forwarder.claim(NOW, &plain(Claim { request, ..CLAIM }), None);
+            forwarder.claim(NOW, &to_host(Claim { request, ..CLAIM }), None);
         }
-        assert_eq!(forwarder.claim(NOW, &plain(CLAIM), None), Some((ClaimAnswer::NotNow(0), NO_DETAILS)));
+        assert_eq!(forwarder.claim(NOW, &to_host(CLAIM), None), Some((ClaimAnswer::NotNow(0), NO_DETAILS)));
 
         forwarder.take_outbox();
-        forwarder.claim(NOW, &plain(CLAIM.cancellation()), None);
-        assert_eq!(forwarder.take_outbox(), [plain(CLAIM.cancellation())]);
-    }
-
-    #[test]
-    fn plain_claim_is_cancelled_when_client_dies() {
-        let mut forwarder = refused(&plain(CLAIM), 0);
-        forwarder.cancel_dead_client_claims(NOW, |_| false);
-        assert_eq!(forwarder.take_outbox(), [plain(CLAIM.cancellation())]);
+        forwarder.claim(NOW, &to_host(CLAIM.cancellation()), None);
+        assert_eq!(forwarder.take_outbox(), [to_host(CLAIM.cancellation())]);
     }
 
     #[test]
     fn dead_client_loses_its_reservation_after_30_seconds() {
         let claim = structured_claim(1);
         let mut forwarder = ClaimForwarder::default();
-        forwarder.claim(NOW, &plain(claim), Some(9));
+        forwarder.claim(NOW, &to_host(claim), Some(9));
         forwarder.receive_answer(HOST, claim.request, ClaimAnswer::Given(1), NO_DETAILS);
-        assert_eq!(forwarder.claim(NOW, &plain(claim), Some(9)), Some((ClaimAnswer::Given(1), NO_DETAILS)));
+        assert_eq!(forwarder.claim(NOW, &to_host(claim), Some(9)), Some((ClaimAnswer::Given(1), NO_DETAILS)));
         forwarder.cancel_dead_client_claims(NOW, |_| false);
         forwarder.tick(NOW.after(UNUSED_GRANT_LIFETIME));
         forwarder.cancel_dead_client_claims(NOW.after(UNUSED_GRANT_LIFETIME), |_| true);
-        assert_eq!(forwarder.take_outbox(), [plain(claim)]);
+        assert_eq!(forwarder.take_outbox(), [to_host(claim)]);
         forwarder.cancel_dead_client_claims(NOW.after(UNUSED_GRANT_LIFETIME), |_| false);
-        assert_eq!(forwarder.take_outbox(), [plain(claim.cancellation())]);
+        assert_eq!(forwarder.take_outbox(), [to_host(claim.cancellation())]);
     }
 
     #[test]
@@ -415,19 +409,19 @@ pub(super) mod tests {
         let claim = structured_claim(1);
         let is_cancellation_resent = |answer, cancel: &dyn Fn(&mut ClaimForwarder, Timestamp)| {
             let mut forwarder = ClaimForwarder::default();
-            forwarder.claim(NOW, &plain(claim), Some(9));
+            forwarder.claim(NOW, &to_host(claim), Some(9));
             forwarder.receive_answer(HOST, claim.request, answer, NO_DETAILS);
-            forwarder.claim(NOW, &plain(claim), Some(9));
+            forwarder.claim(NOW, &to_host(claim), Some(9));
             let cancelled_at = NOW.after(UNUSED_GRANT_LIFETIME);
             cancel(&mut forwarder, cancelled_at);
             [Duration::from_secs(40), 2 * JOB_START_TIMEOUT].map(|partition| {
                 forwarder.take_outbox();
                 forwarder.tick(cancelled_at.after(partition));
-                forwarder.take_outbox() == [plain(claim.cancellation())]
+                forwarder.take_outbox() == [to_host(claim.cancellation())]
             })
         };
         let cancel_by_client = |forwarder: &mut ClaimForwarder, now: Timestamp| {
-            forwarder.claim(now, &plain(claim.cancellation()), Some(9));
+            forwarder.claim(now, &to_host(claim.cancellation()), Some(9));
         };
         assert_eq!(is_cancellation_resent(ClaimAnswer::Given(1), &cancel_by_client), [true, false]);
         assert_eq!(

@@ -64,22 +64,22 @@ impl Backlog {
         self.virtual_finish_time.before(BURST_DURATION)
     }
 
-    /// Takes the next datagram. Consecutive claims with details share one, and a plain claim travels alone.
+    /// Takes as many claims as fit in one datagram.
     fn take_message(&mut self) -> Option<Message> {
-        if self.claims.front()?.details.is_none() {
-            return self.claims.pop_front().map(|outgoing| Message::Claim(outgoing.claim));
+        if self.claims.is_empty() {
+            return None;
         }
 
-        let count =
-            self.claims.iter().take(CLAIMS_PER_DATAGRAM).take_while(|outgoing| outgoing.details.is_some()).count();
-        let detailed = |OutgoingClaim { claim, details, .. }| Some(DetailedClaim { claim, details: details? });
-        Some(Message::DetailedClaims(self.claims.drain(..count).filter_map(detailed).collect()))
+        let count = self.claims.len().min(CLAIMS_PER_DATAGRAM);
+        let claims =
+            self.claims.drain(..count).map(|OutgoingClaim { claim, details, .. }| DetailedClaim { claim, details });
+        Some(Message::DetailedClaims(claims.collect()))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::forwarder::tests::{CLAIM, HOST, NOW, details, structured_claim};
+    use super::super::forwarder::tests::{HOST, NOW, details, message_with, structured_claim};
     use super::*;
     use crate::model::Claim;
 
@@ -95,10 +95,10 @@ mod tests {
     }
 
     #[test]
-    fn claims_with_job_details_are_batched_in_order() {
+    fn claims_are_batched_in_order() {
         let mut outbox = ClaimOutbox::default();
         (0..1_000).for_each(|waiter| {
-            outbox.push(OutgoingClaim { host: HOST, claim: structured_claim(waiter), details: Some(details()) })
+            outbox.push(OutgoingClaim { host: HOST, claim: structured_claim(waiter), details: details() })
         });
         let (messages, _) = drain(&mut outbox);
         assert_eq!(messages.len(), 1_000_usize.div_ceil(CLAIMS_PER_DATAGRAM));
@@ -110,23 +110,21 @@ mod tests {
     }
 
     #[test]
-    fn plain_claims_are_rate_limited_and_never_batched() {
+    fn datagrams_are_rate_limited() {
         let mut outbox = ClaimOutbox::default();
-        (0..1_000).for_each(|waiter| {
-            outbox.push(OutgoingClaim { host: HOST, claim: structured_claim(waiter), details: None })
-        });
-        outbox.push(OutgoingClaim { host: HOST, claim: CLAIM, details: None });
+        for waiter in 0..201 * CLAIMS_PER_DATAGRAM as u32 {
+            outbox.push(OutgoingClaim { host: HOST, claim: structured_claim(waiter), details: details() });
+        }
         let (messages, duration) = drain(&mut outbox);
-        assert_eq!((messages.len(), duration), (1_001, Duration::from_secs(9)));
-        assert_eq!(messages[1_000], (HOST, Message::Claim(CLAIM)));
+        assert_eq!((messages.len(), duration), (201, Duration::from_secs(1)));
     }
 
     #[test]
     fn cancellation_replaces_an_unsent_claim() {
         let mut outbox = ClaimOutbox::default();
         let claims: [Claim; 2] = [structured_claim(1), structured_claim(1).cancellation()];
-        claims.into_iter().for_each(|claim| outbox.push(OutgoingClaim { host: HOST, claim, details: None }));
-        assert_eq!(drain(&mut outbox).0, [(HOST, Message::Claim(claims[1]))]);
+        claims.into_iter().for_each(|claim| outbox.push(OutgoingClaim { host: HOST, claim, details: details() }));
+        assert_eq!(drain(&mut outbox).0, [(HOST, message_with(claims[1]))]);
     }
 
     #[test]
@@ -134,7 +132,7 @@ mod tests {
         let mut outbox = ClaimOutbox::default();
         let mut messages = Vec::new();
         for waiter in 0..300 {
-            outbox.push(OutgoingClaim { host: HOST, claim: structured_claim(waiter), details: None });
+            outbox.push(OutgoingClaim { host: HOST, claim: structured_claim(waiter), details: details() });
             outbox.take_messages(NOW, &mut messages);
         }
         assert_eq!(messages.len(), 101);

@@ -373,7 +373,7 @@ impl Job {
             if omits_date {
                 details.turn_unix_seconds = details.submitted_unix_micros / 1_000_000;
             }
-            let outgoing = OutgoingClaim { host: node(host), claim, details: Some(details) };
+            let outgoing = OutgoingClaim { host: node(host), claim, details };
             daemon.forward_claim(time.now, node(self.origin), &outgoing, Some(self.number))
         })?
     }

@@ -74,7 +74,6 @@ pub fn reply(bytes: &[u8]) -> bool {
         Reply::Placed
         | Reply::PlacedOn(_)
         | Reply::Ack
-        | Reply::Claimed(_)
         | Reply::HistorySummary(_)
         | Reply::HistoryGaps(_)
         | Reply::GpuProcesses(_)

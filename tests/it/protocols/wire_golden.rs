@@ -13,7 +13,7 @@ use peermon::cluster::auth::SessionKeys;
 use peermon::cluster::session::{DecryptedDatagram, Keyring, Session};
 use peermon::facts::{HostFacts, Load};
 use peermon::model::{
-    Age, Aged, BackfillMessage, BlockedOperation, Body, ChainLink, Checkup, Claim, ClaimAnswer, ConfiguredProperties,
+    Age, Aged, BackfillMessage, BlockedOperation, Body, ChainLink, Checkup, ClaimAnswer, ConfiguredProperties,
     DaemonStatus, Departure, Destination, Endpoint, FileInUse, HostMetadata, HostName, HostState, HostView, Inquiry,
     IntervalInUse, KnownVersion, Member, Message, NetworkList, NodeId, OptionalFacts, OriginProof, PeerFinding,
     Reachability, Record, RejectCount, Report, SeedFinding, SeedState, Sender, SessionId, StateCounts, Suspicion,
@@ -35,8 +35,8 @@ fn v2_plaintexts_match_golden_files() {
         kinds.insert(bytes[1]);
         assert_eq!(encode(&message, PLAINTEXT_LEN_MIN), [bytes], "{name}");
     }
-    // Kind 16 is a notice, not a message.
-    assert_eq!(kinds, (0..21).filter(|kind| *kind != 16).collect(), "one of every kind");
+    // Kind 16 is a notice, not a message, and kind 17 is retired.
+    assert_eq!(kinds, (0..21).filter(|kind| !matches!(kind, 16 | 17)).collect(), "one of every kind");
 }
 
 #[test]
@@ -280,7 +280,6 @@ fn messages() -> Vec<(&'static str, Message)> {
         ("answer", Message::Answer { token: 300, verdict: Verdict::Silent }),
         ("answer-alive", Message::Answer { token: 301, verdict: Verdict::Alive }),
         ("your-version", Message::YourVersion { version: version(4_320) }),
-        ("claim", Message::Claim(Claim { request: 0x0123_4567, fitting: 0b1101, count: 2, waits: true })),
         ("claimed", Message::Claimed { request: 0x0123_4567, answer: ClaimAnswer::Given(0b0101) }),
         ("claimed-not-now", Message::Claimed { request: 7, answer: ClaimAnswer::NotNow(3) }),
         ("ask-past", Message::Past(BackfillMessage::Asked([0x83, 0, 0, 0x82, 0x46, 0, 0, 0, 0, 0, 0, 0].into()))),

@@ -361,7 +361,6 @@ impl Node {
             }
             // Pongs are handled above; reservations and history are handled outside gossip.
             Message::Pong { .. }
-            | Message::Claim(_)
             | Message::Claimed { .. }
             | Message::DetailedClaims(_)
             | Message::DetailedAnswers(_)

@@ -66,13 +66,6 @@ impl ReservationLedger {
         self.answer_claim(at_seconds(second), NodeId::from_u64(host), claim, &details).0
     }
 
-    /// Answers a claim without details on a fresh sample.
-    fn submit_plain_claim(&mut self, second: u64, host: u64, claim: Claim) -> ClaimAnswer {
-        self.repeat_gpu_sample(second);
-        let sender = NodeId::from_u64(host);
-        self.answer_claim(at_seconds(second), sender, claim, &ClaimDetails::of_plain_claim(sender, claim)).0
-    }
-
     /// The holder's process id equals `waiter`.
     fn attach_holder(&mut self, second: u64, waiter: u32, active_gpu_mask: u32) -> HoldReservationAnswer {
         let (host, request) = (NodeId::from_u64(0), request_id(waiter).encode());
@@ -295,7 +288,6 @@ fn job_with_expired_grant_gets_another_gpu_if_free() {
 fn no_gpu_is_granted_during_restart_grace_period() {
     let mut ledger = ReservationLedger::new(at_seconds(0));
     ledger.record_gpu_sample(at_seconds(0), (0b11, 0b11));
-    assert_eq!(ledger.submit_plain_claim(0, 1, Claim { request: 1, ..claim(1, 1) }), NotNow(0));
     assert_eq!(ledger.submit_claim(0, 1, job_claim(2)), NotNow(RETRY_SOON_BIT));
     assert_eq!(ledger.attach_holder(1, 3, 0), HoldReservationAnswer::NotReady);
     assert_eq!(ledger.attach_holder(4, 1, 0b01), held(0b01));
@@ -393,7 +385,6 @@ enum LedgerAction {
         requester: u64,
         count: u8,
         waits: bool,
-        has_details: bool,
     },
     /// Takes over or renews a grant, or arrives after it has expired.
     Hold {
@@ -407,8 +398,8 @@ enum LedgerAction {
 
 fn action() -> impl Strategy<Value = LedgerAction> {
     prop_oneof![
-        8 => (1..5_u64, 0..5_u8, any::<bool>(), proptest::bool::weighted(0.8))
-            .prop_map(|(requester, count, waits, has_details)| LedgerAction::Claim { requester, count, waits, has_details }),
+        8 => (1..5_u64, 0..5_u8, any::<bool>())
+            .prop_map(|(requester, count, waits)| LedgerAction::Claim { requester, count, waits }),
         4 => (1..5_u8).prop_map(|count| LedgerAction::Hold { count }),
         2 => Just(LedgerAction::Release),
         1 => (0..16_u32).prop_map(|free_gpus| LedgerAction::Sample { free_gpus }),
@@ -440,9 +431,9 @@ proptest! {
             ledger.repeat_gpu_sample(now);
             let available = grants.iter().fold(ledger.measured.idle_gpu_mask, |free, grant| free & !grant.devices);
             match action {
-                LedgerAction::Claim { requester, count, waits, has_details } => {
+                LedgerAction::Claim { requester, count, waits } => {
                     let claim = Claim { request, waits, ..claim(waiter, count) };
-                    let answer = if has_details { ledger.submit_claim(now, requester, claim) } else { ledger.submit_plain_claim(now, requester, claim) };
+                    let answer = ledger.submit_claim(now, requester, claim);
                     let is_own = |grant: &ExpectedGrant| (grant.requester, grant.request) == (requester, request);
                     if count == 0 {
                         grants.retain(|grant| grant.is_held || !is_own(grant));

@@ -8,7 +8,7 @@ use peermon::cluster::gossip::Identity;
 use peermon::cluster::session::DecryptedDatagram;
 use peermon::facts::HostFacts;
 use peermon::model::{
-    Age, Aged, BackfillMessage, BlockedOperation, Body, ChainLink, Checkup, Claim, ClaimAnswer, ConfiguredProperties,
+    Age, Aged, BackfillMessage, BlockedOperation, Body, ChainLink, Checkup, ClaimAnswer, ConfiguredProperties,
     DaemonStatus, Departure, Destination, FileInUse, HostMetadata, HostName, HostState, HostView, Inquiry,
     IntervalInUse, KnownVersion, Message, OptionalFacts, OriginProof, PeerFinding, Reachability, Record, RejectCount,
     Report, SeedFinding, SeedState, SessionId, StateCounts, Suspicion, UnknownRecord, Urgency, Verdict, Version,
@@ -236,7 +236,6 @@ fn messages() -> Vec<(&'static str, Message)> {
         ),
         ("answer", Message::Answer { token: 3, verdict: Verdict::Silent }),
         ("your_version", Message::YourVersion { version: Version { incarnation: 77, sequence: 1 } }),
-        ("claim", Message::Claim(Claim { request: 7, fitting: 3, count: 1, waits: false })),
         ("claimed", Message::Claimed { request: 7, answer: ClaimAnswer::Given(1) }),
         ("past", Message::Past(BackfillMessage::Asked([0x80].into()))),
     ]

@@ -99,26 +99,6 @@ fn usage_is_charged_to_both_submitter_and_login_account() {
 }
 
 #[test]
-fn plain_claims_are_shared_fairly_between_submitting_hosts() {
-    let mut ledger = ledger_with_free_gpus(0b11);
-    assert_eq!(ledger.submit_plain_claim(0, 1, job_claim(1)), Given(0b01));
-    assert_eq!(ledger.submit_plain_claim(0, 1, job_claim(2)), Given(0b10));
-    assert_eq!(ledger.submit_plain_claim(1, 1, job_claim(3)), NotNow(0));
-    assert_eq!(ledger.submit_plain_claim(2, 2, job_claim(4)), NotNow(0));
-    ledger.submit_plain_claim(3, 1, job_claim(1).cancellation());
-    assert_eq!(ledger.submit_plain_claim(3, 1, job_claim(3)), NotNow(1));
-    assert_eq!(ledger.submit_plain_claim(3, 2, job_claim(4)), Given(0b01));
-}
-
-#[test]
-fn plain_claim_is_last_among_equals() {
-    let mut ledger = full_ledger();
-    assert_eq!(ledger.submit_plain_claim(1, 2, job_claim(10)), NotNow(0));
-    assert_eq!(dated("bob", 11, 11).ask(&mut ledger, 2).0, NotNow(0));
-    assert_eq!(ledger.submit_plain_claim(3, 2, job_claim(10)), NotNow(1));
-}
-
-#[test]
 fn queue_limits_leave_room_for_other_users() {
     let mut ledger = full_ledger();
     let mut numbers = 10..;

@@ -91,9 +91,9 @@ fn gpus_are_set_aside_again_when_blocking_job_ends() {
 }
 
 #[test]
-fn nothing_is_set_aside_for_a_plain_claim() {
+fn nothing_is_set_aside_unasked() {
     let mut ledger = ledger_with_long_job();
-    assert_eq!(ledger.submit_plain_claim(0, 2, queued_claim(1, 4)), NotNow(0));
+    assert_eq!(job("bob", 1, 4).ask(&mut ledger, 0).0, NotNow(0));
     assert_eq!(ledger.set_aside_gpus(), 0);
 }
 
