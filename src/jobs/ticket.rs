@@ -40,7 +40,7 @@ impl ReservationTicket {
     /// The job gets the amounts of `grant`.
     pub fn new(daemon: DaemonLocator, job: HostedJob, grant: Option<GrantedReservation>, by_uuid: bool) -> Self {
         let job = HostedJob { resources: grant.map(|grant| grant.resources).unwrap_or_default(), ..job };
-        let request = grant.map_or_else(entropy::random_u64, |grant| grant.claim.request);
+        let request = grant.map_or_else(entropy::random_u64, |grant| grant.claim.request.encode());
         // A grant without GPUs may still have the bit `JOB_SLOT`, which only permits a start. All three values are then
         // 0.
         let (acceptable_gpus, count, devices) = grant

@@ -6,12 +6,13 @@
 //! The host either *grants* the claim or refuses it for now. See `docs/internals/reservations.md`.
 
 use super::job::{JobId, WaitReason};
+use super::reservation::RequestId;
 
 /// A reservation request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Claim {
-    /// An id chosen by the client, at random or as a `RequestId`. Retries use the same id.
-    pub request: u64,
+    /// The id that the client chose. A repeated claim has the same id.
+    pub request: RequestId,
     /// The acceptable resources: one bit for each GPU in the order of the host's list, or [`Claim::JOB_SLOT`].
     pub fitting: u32,
     /// The number of resources to reserve. Zero releases the reservation or leaves the queue.
@@ -32,15 +33,25 @@ impl Claim {
     pub fn cancellation(self) -> Self {
         Self { count: 0, fitting: 0, waits: false, ..self }
     }
+
+    /// Whether this claim cancels an earlier one.
+    #[must_use]
+    pub fn is_cancellation(self) -> bool {
+        self.count == 0
+    }
 }
 
 /// A host's reply to a [`Claim`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ClaimAnswer {
-    /// The reserved resources, as a subset of [`Claim::fitting`].
+    /// The reserved resources, as a non-empty subset of [`Claim::fitting`].
     Given(u32),
+    /// The host has received the cancellation.
+    Cancelled,
     /// The resources are busy. The value is the number of requests ahead in the queue.
     NotNow(u32),
+    /// Like `NotNow`, but the obstacle is brief: the host is sampling its GPUs or has just restarted.
+    Settling(u32),
 }
 
 /// What a waiter wants from one host, besides a grant.
@@ -71,12 +82,8 @@ pub struct ClaimDetails {
     pub time_limit_seconds: Option<u32>,
     /// When the job was submitted, by the submitting host's clock. It orders a user's requests.
     pub submitted_unix_micros: u64,
-    /// A time by the same clock. A non-interactive request for one host states its *date*, which orders users with
-    /// equal shares: the latest start of one of its user's earlier jobs, or else its submission.
-    ///
-    /// Any other request states when the submitting host's queue first let it send claims, which orders requests for
-    /// several hosts.
-    pub turn_unix_seconds: u64,
+    /// What else orders the request at a host.
+    pub order: ClaimOrder,
     /// The number of further requests that wait behind this one on the submitting host.
     pub followers: u32,
     /// What the waiter wants from this host.
@@ -85,22 +92,73 @@ pub struct ClaimDetails {
     pub gpu_share_mib: u32,
 }
 
-/// An interactive request backdates its submission by this much (ten years). A claim has no other mark by which a host
-/// could serve it before its user's other requests.
+impl ClaimDetails {
+    /// The job's submission.
+    #[must_use]
+    pub fn submission(&self) -> Submission {
+        let is_interactive = matches!(self.order, ClaimOrder::Interactive { .. });
+        Submission { unix_micros: self.submitted_unix_micros, is_interactive }
+    }
+}
+
+/// How a host orders a request among those of other users. All times are by the submitting host's clock.
+///
+/// A request's *first turn* is when the submitting host's queue first let it send claims. It orders the requests for
+/// several hosts in the same way on every host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClaimOrder {
+    /// A non-interactive request for one host.
+    SingleHost {
+        /// Its *date*, which orders users with equal shares: the latest start of one of its user's earlier jobs, or
+        /// else its submission.
+        date_unix_seconds: u64,
+    },
+    /// A non-interactive request for several hosts.
+    MultiHost {
+        /// Its first turn.
+        first_turn_unix_seconds: u64,
+    },
+    /// A request that is served before its user's others, because that user waits at a terminal.
+    Interactive {
+        /// Its first turn.
+        first_turn_unix_seconds: u64,
+    },
+}
+
+/// When and how a job was submitted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Submission {
+    /// The time by the submitting host's clock.
+    pub unix_micros: u64,
+    /// Whether the user waits at a terminal.
+    pub is_interactive: bool,
+}
+
+/// A [`Submission`] as one number, which sorts interactive submissions before all others: its time in Unix
+/// microseconds, less ten years if it is interactive. Both protocols send this form, and the local queue sorts by it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SubmissionKey(pub u64);
+
+/// How much earlier an interactive submission's key is.
 pub const INTERACTIVE_HEAD_START_MICROS: u64 = 10 * 365 * 24 * 3_600 * 1_000_000;
 
-impl ClaimDetails {
-    /// Whether the request is interactive, which shows as an apparent wait of ten years. Five are enough here, in case
-    /// the clock has changed.
+impl SubmissionKey {
+    /// Recovers the submission, given any time at which the job was waiting. A job that seems to have waited for five
+    /// years is interactive, which allows for changes of the clock.
     #[must_use]
-    pub fn is_interactive(&self) -> bool {
-        let wait_micros = self.turn_unix_seconds.saturating_mul(1_000_000).saturating_sub(self.submitted_unix_micros);
-        wait_micros > INTERACTIVE_HEAD_START_MICROS / 2
-    }
+    pub fn submission(self, waiting_at_unix_seconds: u64) -> Submission {
+        let apparent_wait_micros = waiting_at_unix_seconds.saturating_mul(1_000_000).saturating_sub(self.0);
+        let is_interactive = apparent_wait_micros > INTERACTIVE_HEAD_START_MICROS / 2;
 
-    /// Whether `turn_unix_seconds` is the request's date.
-    pub(crate) fn states_date(&self) -> bool {
-        self.hosts <= 1 && !self.is_interactive()
+        let head_start = if is_interactive { INTERACTIVE_HEAD_START_MICROS } else { 0 };
+        Submission { unix_micros: self.0.saturating_add(head_start), is_interactive }
+    }
+}
+
+impl From<Submission> for SubmissionKey {
+    fn from(submission: Submission) -> Self {
+        let head_start = if submission.is_interactive { INTERACTIVE_HEAD_START_MICROS } else { 0 };
+        Self(submission.unix_micros.saturating_sub(head_start))
     }
 }
 
@@ -129,8 +187,8 @@ pub struct DetailedClaim {
 /// A host's reply to a [`DetailedClaim`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DetailedAnswer {
-    /// The request number of the claim.
-    pub request: u64,
+    /// The id of the claim.
+    pub request: RequestId,
     /// The outcome.
     pub answer: ClaimAnswer,
     /// The reason for a refusal.

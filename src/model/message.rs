@@ -6,11 +6,12 @@
 
 use std::net::SocketAddr;
 
-use super::claim::{ClaimAnswer, DetailedAnswer, DetailedClaim};
+use super::claim::{DetailedAnswer, DetailedClaim};
 use super::history::BackfillMessage;
 use super::job_list::JobListMessage;
 use super::node::{NodeId, PublicKey, SessionId, Version};
 use super::record::Record;
+use super::reservation::RequestId;
 use super::time::{Age, Aged, Timestamp};
 
 /// The version of a host's record that the sender holds.
@@ -146,12 +147,7 @@ pub enum Message {
         version: Version,
     },
     /// Tells a waiter that was refused to ask again now.
-    Claimed {
-        /// The request id of the claim.
-        request: u64,
-        /// The outcome of the request.
-        answer: ClaimAnswer,
-    },
+    WakeUp(RequestId),
     /// History backfill.
     Past(BackfillMessage),
     /// Requests to reserve resources for jobs. Sent only to hosts that advertise fair queueing.
@@ -207,7 +203,7 @@ impl Message {
             | Self::Answer { .. }
             | Self::YourVersion { .. }
             | Self::DetailedClaims(_)
-            | Self::Claimed { .. }
+            | Self::WakeUp(_)
             | Self::DetailedAnswers(_)
             | Self::JobList(_)
             | Self::Past(_) => &[],
@@ -232,7 +228,7 @@ impl Message {
             | Self::Answer { .. }
             | Self::YourVersion { .. }
             | Self::DetailedClaims(_)
-            | Self::Claimed { .. }
+            | Self::WakeUp(_)
             | Self::DetailedAnswers(_)
             | Self::JobList(_)
             | Self::Past(_) => None,
@@ -260,7 +256,7 @@ impl Message {
             | Self::AskCards { .. }
             | Self::Pong { .. }
             | Self::Answer { .. }
-            | Self::Claimed { .. }
+            | Self::WakeUp(_)
             | Self::DetailedAnswers(_)
             | Self::JobList(JobListMessage::Reply(_))
             | Self::Past(BackfillMessage::Told(_)) => true,

@@ -45,7 +45,7 @@ pub use checkup::{
     SeedState,
 };
 #[doc(hidden)]
-pub use claim::{Claim, ClaimAnswer};
+pub use claim::{Claim, ClaimAnswer, ClaimOrder, Submission, SubmissionKey};
 #[doc(hidden)]
 pub use history::BackfillMessage;
 pub use history::{

@@ -1,16 +1,14 @@
-//! The reservation messages between a client and its daemon, and the flags carried inside claims and their answers.
+//! The reservation messages between a client and its daemon.
 //!
 //! A waiting command, the *waiter*, registers in its local daemon's queue. When it has its *turn* there, it sends
 //! *claims* (reservation requests) to hosts, until one answers with a *grant*. On that host, a *holder* process takes
 //! over the grant and renews it while the job runs. See `docs/internals/reservations.md`.
-//!
-//! The flags use spare bits of a claim's request number and of the `NotNow` answer.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
 
 use crate::model::job::{AnswerDetails, ClaimIntent, HostedJob, JobId, JobRequest, WaitReason};
-use crate::model::{Claim, ClaimAnswer, NodeId};
+use crate::model::{Claim, ClaimAnswer, NodeId, SubmissionKey};
 
 /// The most GPU processes in one request, which must fit in 4 KiB.
 pub const GPU_PROCESSES_MAX: usize = 200;
@@ -31,20 +29,14 @@ pub struct GpuProcess {
     pub memory_mib: Option<NonZeroU32>,
 }
 
-/// Set in a `NotNow` answer if the obstacle is brief: the host is sampling its GPUs or has just restarted.
-pub const RETRY_SOON_BIT: u32 = 1 << 31;
-
-/// Set in an unsolicited `NotNow` answer, which tells a waiter to ask again now.
-pub const RETRY_NOW_BIT: u32 = 1 << 30;
-
-/// The bits of a `NotNow` answer that count the requests ahead.
-pub const WAITERS_AHEAD_MASK: u32 = RETRY_NOW_BIT - 1;
-
-/// The top 19 bits of a structured request number. A client may also choose all 64 bits at random.
+/// The top 19 bits of a claim's request number.
 const REQUEST_ID_TAG: u64 = 0x5_A3C7;
 
-/// A structured request number: tag (19 bits), holder flag (1), waiter (32), attempt (12).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The id of a claim.
+///
+/// Once a claim is granted, its reservation is known only by a *request number*, which encodes this id: tag (19 bits),
+/// holder flag (1), waiter (32), attempt (12). A job that claimed nothing is held under a random number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestId {
     /// A holder will take over the grant.
     pub expects_holder: bool,
@@ -65,7 +57,7 @@ impl RequestId {
         })
     }
 
-    /// Returns the number to send in a claim.
+    /// Returns the request number.
     #[must_use]
     pub fn encode(self) -> u64 {
         (REQUEST_ID_TAG << 45)
@@ -73,12 +65,6 @@ impl RequestId {
             | (u64::from(self.waiter) << 12)
             | u64::from(self.attempt & 0xfff)
     }
-}
-
-/// Whether a holder will take over the grant for `request`.
-#[must_use]
-pub fn expects_holder(request: u64) -> bool {
-    RequestId::decode(request).is_some_and(|id| id.expects_holder)
 }
 
 /// Returns the lowest `count` set bits of `bits`, or all of them if there are fewer.
@@ -160,7 +146,7 @@ pub const JOBS_PER_REQUEST_MAX: usize = 40;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WaitStatus {
     /// When the request was made. Unlike its age in seconds, this keeps the order across a restart of the daemon.
-    pub submitted_unix_micros: u64,
+    pub submitted: SubmissionKey,
     /// Why the last round failed.
     pub reason: Option<WaitReason>,
     /// Whether it has been avoiding some hosts for 10 s or more. The user's similar requests may be able to use those

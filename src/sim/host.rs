@@ -473,7 +473,7 @@ fn message_kind_name(message: &Message) -> &'static str {
         Message::Inquire(_) => "inquire",
         Message::Answer { .. } => "answer",
         Message::YourVersion { .. } => "your version",
-        Message::Claimed { .. } => "claimed",
+        Message::WakeUp(_) => "wake-up",
         Message::DetailedClaims(_) => "detailed claims",
         Message::DetailedAnswers(_) => "detailed answers",
         Message::JobList(_) => "job list",

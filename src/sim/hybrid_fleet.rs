@@ -427,7 +427,7 @@ impl TrafficGenerator {
             | Message::Pong { .. }
             | Message::Answer { .. }
             | Message::YourVersion { .. }
-            | Message::Claimed { .. }
+            | Message::WakeUp(_)
             | Message::DetailedClaims(_)
             | Message::DetailedAnswers(_)
             | Message::JobList(_)

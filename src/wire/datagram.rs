@@ -56,7 +56,7 @@ mod kind {
     pub const HIGHEST_COUNTER_NOTICE_CODE: u64 = 16;
     /// A claim without its job, which no release since 4.0.0 sends.
     pub const RETIRED_CLAIM_CODE: u64 = 17;
-    pub const RESERVATION_ANSWER_CODE: u64 = 18;
+    pub const WAKE_UP_CODE: u64 = 18;
     pub const BACKFILL_REQUEST_CODE: u64 = 19;
     pub const BACKFILL_REPLY_CODE: u64 = 20;
     pub const DETAILED_CLAIMS_CODE: u64 = 21;
@@ -123,10 +123,7 @@ pub fn encode(message: &Message, max: usize) -> Vec<Vec<u8>> {
         Message::YourVersion { version } => {
             encode_as_single_datagram(2, kind::RECEIVER_RECORD_VERSION_CODE, |out| out.version(*version))
         }
-        Message::Claimed { request, answer } => encode_as_single_datagram(3, kind::RESERVATION_ANSWER_CODE, |out| {
-            out.uint(*request);
-            claim::write_answer(out, Some(*answer));
-        }),
+        Message::WakeUp(id) => encode_as_single_datagram(3, kind::WAKE_UP_CODE, |out| claim::write_wake_up(out, *id)),
         Message::DetailedClaims(claims) => {
             encode_list(start_message(1, kind::DETAILED_CLAIMS_CODE, |_| {}), max, claims, claim::CLAIM_LIST_FORMAT)
         }
@@ -190,10 +187,7 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
             Message::Answer { token: reader.uint()?, verdict: read_probe_result(reader)? }
         }
         (kind::RECEIVER_RECORD_VERSION_CODE, 2) => Message::YourVersion { version: reader.version()? },
-        (kind::RESERVATION_ANSWER_CODE, 3) => {
-            let request = reader.uint()?;
-            Message::Claimed { request, answer: claim::read_answer(reader)?.ok_or(CborError::OutOfRange)? }
-        }
+        (kind::WAKE_UP_CODE, 3) => Message::WakeUp(claim::read_wake_up(reader)?),
         (kind::DETAILED_CLAIMS_CODE, 1) => {
             Message::DetailedClaims(reader.bounded_list(PLAINTEXT_LEN_MAX, claim::read_detailed_claim)?)
         }

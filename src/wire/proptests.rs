@@ -132,7 +132,7 @@ fn memory_usage(message: &Message) -> usize {
             | Message::Inquire(_)
             | Message::Answer { .. }
             | Message::YourVersion { .. }
-            | Message::Claimed { .. }
+            | Message::WakeUp(_)
             | Message::JobList(_)
             | Message::Past(_) => 0,
         }

@@ -10,6 +10,7 @@ mod tests;
 use super::client::{FrameError, FrameFieldReader, frame};
 use super::job_list::{read_resources, write_resources};
 use super::{claim, hold};
+use crate::model::SubmissionKey;
 use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::job::{HostedJob, JobId, JobRequest, WAITING_JOBS_PER_USER_MAX, is_valid_label};
 use crate::model::reservation::{
@@ -55,7 +56,7 @@ pub(super) fn encode_request(request: &QueueRequest) -> Vec<u8> {
         QueueRequest::Wait(token, job, status) => frame(5, request::WAIT_CODE, |out| {
             out.uint(token.0);
             write_job_request(out, job);
-            out.uint(status.submitted_unix_micros);
+            out.uint(status.submitted.0);
             claim::write_wait_reason(out, status.reason);
             out.bool(status.is_avoiding_hosts);
         }),
@@ -90,7 +91,7 @@ pub(super) fn decode_request(kind: u64, fields: FrameFieldReader<'_>) -> Result<
             let token = read_token(reader)?;
             let job = read_job_request(reader)?;
             let status = WaitStatus {
-                submitted_unix_micros: reader.uint()?,
+                submitted: SubmissionKey(reader.uint()?),
                 reason: claim::read_wait_reason(reader)?,
                 is_avoiding_hosts: reader.bool()?,
             };

@@ -13,12 +13,13 @@ use super::limits::{
 use crate::facts::{HostFacts, Load};
 pub(super) use crate::model::cbor::decode_hex;
 use crate::model::job_list::{CHUNK_BYTES_MAX, Chunk, ChunkRequest, JobListMessage, JobScope, Viewer};
+use crate::model::reservation::RequestId;
 use crate::model::{
-    Age, Aged, BackfillMessage, BlockedOperation, Body, ChainLink, Checkup, Claim, ClaimAnswer, ConfiguredProperties,
-    DaemonStatus, Departure, Endpoint, FileInUse, HistoryQuery, HostMetadata, HostName, HostState, HostView, Inquiry,
-    IntervalInUse, KnownVersion, LABELS_MAX, Label, Message, NETWORK_ADDRESSES_MAX, NodeId, OptionalFacts, OriginProof,
-    PeerFinding, Reachability, Record, RejectCount, Report, SeedFinding, SeedState, SessionId, Signature, StateCounts,
-    Suspicion, UnknownRecord, Urgency, Verdict, Version,
+    Age, Aged, BackfillMessage, BlockedOperation, Body, ChainLink, Checkup, ConfiguredProperties, DaemonStatus,
+    Departure, Endpoint, FileInUse, HistoryQuery, HostMetadata, HostName, HostState, HostView, Inquiry, IntervalInUse,
+    KnownVersion, LABELS_MAX, Label, Message, NETWORK_ADDRESSES_MAX, NodeId, OptionalFacts, OriginProof, PeerFinding,
+    Reachability, Record, RejectCount, Report, SeedFinding, SeedState, SessionId, Signature, StateCounts, Suspicion,
+    UnknownRecord, Urgency, Verdict, Version,
 };
 
 /// The size of a body that fits the longest report.
@@ -291,8 +292,9 @@ fn range_requests() -> impl Strategy<Value = Message> {
     })
 }
 
-fn claim_answers() -> impl Strategy<Value = ClaimAnswer> {
-    prop_oneof![(0..=Claim::ALL).prop_map(ClaimAnswer::Given), arbitrary_u32().prop_map(ClaimAnswer::NotNow)]
+fn request_ids() -> impl Strategy<Value = RequestId> {
+    let fields = (any::<bool>(), arbitrary_u32(), 0..4_096u16);
+    fields.prop_map(|(expects_holder, waiter, attempt)| RequestId { expects_holder, waiter, attempt })
 }
 
 pub fn messages() -> impl Strategy<Value = Message> {
@@ -326,7 +328,7 @@ pub fn messages() -> impl Strategy<Value = Message> {
         (arbitrary_u32(), probe_result)
             .prop_map(|(token, probe_result)| Message::Answer { token, verdict: probe_result }),
         versions().prop_map(|version| Message::YourVersion { version }),
-        (arbitrary_u64(), claim_answers()).prop_map(|(request, answer)| Message::Claimed { request, answer }),
+        request_ids().prop_map(Message::WakeUp),
         (any::<bool>(), vec(any::<u8>(), 0..900)).prop_map(|(is_request, bytes)| {
             let bytes = bytes.into();
             Message::Past(if is_request { BackfillMessage::Asked(bytes) } else { BackfillMessage::Told(bytes) })

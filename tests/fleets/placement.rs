@@ -6,7 +6,7 @@ use std::time::Duration;
 use peermon::facts::{Gpu, Gpus, HealthCheckLevel, HealthCheckResult, HostFacts, PlacedJobs, may_drain_local_host};
 use peermon::model::job::{ClaimDetails, ClaimIntent, JobId};
 use peermon::model::reservation::RequestId;
-use peermon::model::{Claim, ClaimAnswer};
+use peermon::model::{Claim, ClaimAnswer, ClaimOrder};
 use peermon::scheduler::reservation::forwarder::OutgoingClaim;
 use peermon::sim::Fleet;
 
@@ -45,17 +45,17 @@ fn facts_with_gpus(count: usize, free: usize) -> HostFacts {
 
 /// The claim of `host` for one GPU of host 0.
 fn gpu_claim(fleet: &Fleet, host: usize) -> OutgoingClaim {
-    let request = RequestId { expects_holder: true, waiter: host as u32, attempt: 0 }.encode();
+    let request = RequestId { expects_holder: true, waiter: host as u32, attempt: 0 };
     let details = ClaimDetails {
         user: format!("user{host}"),
-        job: JobId::from_random(request),
+        job: JobId::from_random(request.encode()),
         cpus: 0,
         memory_mib: 0,
         min_free_memory_mib: 0,
         hosts: 1,
         time_limit_seconds: None,
         submitted_unix_micros: 0,
-        turn_unix_seconds: 0,
+        order: ClaimOrder::SingleHost { date_unix_seconds: 0 },
         followers: 0,
         intent: ClaimIntent::default(),
         gpu_share_mib: 0,

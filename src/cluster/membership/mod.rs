@@ -415,7 +415,7 @@ impl Membership {
         message: &Message,
     ) {
         match (sender, message) {
-            (Some(sender_id), Message::Claimed { .. } | Message::DetailedClaims(_) | Message::DetailedAnswers(_)) => {
+            (Some(sender_id), Message::WakeUp(_) | Message::DetailedClaims(_) | Message::DetailedAnswers(_)) => {
                 let reply = self.update_reservations(now, |endpoint| endpoint.receive_message(now, sender_id, message));
                 if let Some(message) = reply {
                     let to = Destination::Member(sender_id);

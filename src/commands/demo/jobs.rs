@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use crate::client::{Client, ClientError, QueueError};
 use crate::model::job::{ClaimIntent, HostedJob, JobId, JobRequest, Resources, WaitReason};
 use crate::model::reservation::{HoldReservationRequest, RequestId, WaitStatus};
-use crate::model::{Claim, NodeId, SeededRng};
+use crate::model::{Claim, NodeId, SeededRng, SubmissionKey};
 use crate::os::clock;
 
 /// The demo's daemons take a job's user from this list, at the job's id modulo its length.
@@ -115,7 +115,7 @@ pub(super) fn hold_running_jobs(client: &mut Client, host: usize, host_count: us
             job.request(number, host_count);
         let hold_request = HoldReservationRequest {
             host: host_id,
-            request: encode_request_id(number),
+            request: request_id(number).encode(),
             acceptable_gpus: gpu_mask(gpus),
             count: resources.gpus,
             // A zero mask would mean that the job has not started, so a job without GPUs sends `JOB_SLOT`.
@@ -138,7 +138,7 @@ pub(super) fn queue_waiting_jobs(client: &mut Client, host_ids: &[Option<NodeId>
         let Some(host_id) = host_ids.get(*host) else { continue };
 
         let status = WaitStatus {
-            submitted_unix_micros: clock::wall_seconds().saturating_sub(job.age_seconds.into()) * 1_000_000,
+            submitted: SubmissionKey(clock::wall_seconds().saturating_sub(job.age_seconds.into()) * 1_000_000),
             reason: Some(if host_id.is_some() { WaitReason::Gpus } else { WaitReason::Unreachable }),
             is_avoiding_hosts: false,
         };
@@ -146,7 +146,7 @@ pub(super) fn queue_waiting_jobs(client: &mut Client, host_ids: &[Option<NodeId>
             && let Some(host_id) = host_id
         {
             let count = request.resources.gpus;
-            let claim = Claim { request: encode_request_id(number), fitting: gpu_mask(gpus), count, waits: true };
+            let claim = Claim { request: request_id(number), fitting: gpu_mask(gpus), count, waits: true };
             // Only the oldest job has GPUs set aside.
             let set_aside = job.age_seconds > 30 * MINUTE;
             client.claim_for_job(*host_id, claim, request, ClaimIntent { set_aside, is_probe: false })?;
@@ -180,8 +180,8 @@ impl DemoJob {
     }
 }
 
-fn encode_request_id(waiter: u32) -> u64 {
-    RequestId { expects_holder: true, waiter, attempt: 0 }.encode()
+fn request_id(waiter: u32) -> RequestId {
+    RequestId { expects_holder: true, waiter, attempt: 0 }
 }
 
 fn gpu_mask(gpus: &Range<u32>) -> u32 {

@@ -139,6 +139,7 @@ pub(crate) struct ReservationRequester {
     host_count: usize,
     started: Timestamp,
     started_unix_micros: u64,
+    is_interactive: bool,
     /// Whether the request has been sent to the local daemon's queue, and must leave it.
     is_registered: bool,
     /// Why the last round failed.
@@ -202,6 +203,7 @@ impl ReservationRequester {
             purpose,
             started,
             started_unix_micros: clock::unix_micros(),
+            is_interactive: false,
             is_registered: false,
             wait_reason: None,
             avoiding_hosts_since: None,

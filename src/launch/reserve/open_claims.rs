@@ -29,7 +29,7 @@ impl OpenClaims {
         let mut claims = std::mem::take(&mut *guard);
         std::mem::forget(guard);
 
-        claims.retain(|_, (claim, _)| claim.count > 0);
+        claims.retain(|_, (claim, _)| !claim.is_cancellation());
         if claims.is_empty() {
             return Ok(());
         }

@@ -12,7 +12,8 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::client::notifications::Subscription;
 use crate::client::{Client, QueueError};
-use crate::model::job::{INTERACTIVE_HEAD_START_MICROS, JobRequest, WaitReason};
+use crate::model::Submission;
+use crate::model::job::{JobRequest, WaitReason};
 use crate::model::reservation::{QueuePosition, WaitStatus};
 use crate::os::clock;
 use crate::scheduler::reservation::waiter::WaitLimit;
@@ -44,10 +45,9 @@ impl ReservationRequester {
         self.job.shape = self.job.id.as_u64();
     }
 
-    /// Puts the request before its user's non-interactive jobs, by backdating its submission. Call it once, before the
-    /// first round.
+    /// Puts the request before its user's non-interactive jobs. Call it before the first round.
     pub fn mark_interactive(&mut self) {
-        self.started_unix_micros = self.started_unix_micros.saturating_sub(INTERACTIVE_HEAD_START_MICROS);
+        self.is_interactive = true;
     }
 
     /// Registers the request if it has to queue. Returns whether it may ask hosts now.
@@ -154,8 +154,9 @@ impl ReservationRequester {
         let now = clock::now();
         let waited_seconds = u32::try_from(now.since(self.started).as_secs()).unwrap_or(u32::MAX);
         let job = JobRequest { age_seconds: self.job.age_seconds.saturating_add(waited_seconds), ..self.job.clone() };
+        let unix_micros = self.started_unix_micros.saturating_sub(u64::from(self.job.age_seconds) * 1_000_000);
         let status = WaitStatus {
-            submitted_unix_micros: self.started_unix_micros.saturating_sub(u64::from(self.job.age_seconds) * 1_000_000),
+            submitted: Submission { unix_micros, is_interactive: self.is_interactive }.into(),
             reason: self.wait_reason,
             is_avoiding_hosts: self
                 .avoiding_hosts_since

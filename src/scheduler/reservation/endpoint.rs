@@ -12,7 +12,7 @@ use super::ledger::ReservationLedger;
 use super::local_queue::LocalQueue;
 use super::outbox::ClaimOutbox;
 use crate::model::job::{AnswerDetails, DetailedAnswer, DetailedClaim};
-use crate::model::reservation::{RETRY_NOW_BIT, RETRY_SOON_BIT, RequestId, SubscriptionTopic};
+use crate::model::reservation::{RequestId, SubscriptionTopic};
 use crate::model::{ClaimAnswer, Message, NodeId, Timestamp};
 
 /// Period of expiry and process checks. The timer runs only while there are claims or reservations.
@@ -65,11 +65,11 @@ impl ReservationEndpoint {
         let answer = self.forwarder.claim(now, outgoing, pid);
         self.route_claims(now, local_id);
         // The forwarder's first call only queues a new claim. If the claim is for this host, the ledger has answered it
-        // by now, and a second call collects the answer. A cancellation (a count of zero) leaves no answer to collect,
+        // by now, and a second call collects the answer. A cancellation leaves no answer to collect,
         // so it is acknowledged here.
         match answer {
-            None if outgoing.host == local_id && outgoing.claim.count == 0 => {
-                Some((ClaimAnswer::Given(0), AnswerDetails::default()))
+            None if outgoing.host == local_id && outgoing.claim.is_cancellation() => {
+                Some((ClaimAnswer::Cancelled, AnswerDetails::default()))
             }
             None if outgoing.host == local_id => self.forwarder.claim(now, outgoing, pid),
             answer => answer,
@@ -86,7 +86,7 @@ impl ReservationEndpoint {
                 };
                 return Some(Message::DetailedAnswers(claims.iter().map(answer).collect()));
             }
-            Message::Claimed { request, answer } => self.receive_answer(sender, *request, *answer),
+            Message::WakeUp(id) => self.receive_wake_up(sender, *id),
             Message::DetailedAnswers(answers) => {
                 for DetailedAnswer { request, answer, details } in answers {
                     self.forwarder.receive_answer(sender, *request, *answer, *details);
@@ -97,16 +97,10 @@ impl ReservationEndpoint {
         None
     }
 
-    /// Handles an answer without details from `host`. A `NotNow` with `RETRY_NOW_BIT` is a *wake-up*: the host sends it
-    /// unasked, to tell a refused client to ask again now.
-    fn receive_answer(&mut self, host: NodeId, request: u64, answer: ClaimAnswer) {
-        match (answer, RequestId::decode(request)) {
-            (ClaimAnswer::NotNow(flags), Some(id)) if flags & RETRY_NOW_BIT != 0 => {
-                if self.forwarder.receive_wake_up(host, request) {
-                    self.events.insert(SubscriptionTopic::Waiter(id.waiter));
-                }
-            }
-            _ => self.forwarder.receive_answer(host, request, answer, AnswerDetails::default()),
+    /// Handles a *wake-up*, which `host` sends unasked to tell a refused client to ask again now.
+    fn receive_wake_up(&mut self, host: NodeId, id: RequestId) {
+        if self.forwarder.receive_wake_up(host, id) {
+            self.events.insert(SubscriptionTopic::Waiter(id.waiter));
         }
     }
 
@@ -135,12 +129,10 @@ impl ReservationEndpoint {
 
         self.events.extend(self.queue.take_processes_to_wake().into_iter().map(SubscriptionTopic::Queue));
         for (host, id) in self.ledger.take_waiters_to_wake(now) {
-            let request = id.encode();
-            let answer = ClaimAnswer::NotNow(RETRY_SOON_BIT | RETRY_NOW_BIT);
             if host == local_id {
-                self.receive_answer(local_id, request, answer);
+                self.receive_wake_up(local_id, id);
             } else {
-                messages.push((host, Message::Claimed { request, answer }));
+                messages.push((host, Message::WakeUp(id)));
             }
         }
 
@@ -180,7 +172,7 @@ impl ReservationEndpoint {
 
 #[cfg(test)]
 mod tests {
-    use super::super::forwarder::tests::{HOST, NOW, details, message_with, structured_claim};
+    use super::super::forwarder::tests::{HOST, NOW, claim_of_waiter, details, message_with};
     use super::super::ledger::ReservationOwner;
     use super::*;
     use crate::model::job::{JobId, default_hosted_job};
@@ -191,7 +183,7 @@ mod tests {
     #[test]
     fn ticks_cancel_a_dead_waiter() {
         let mut endpoint = ReservationEndpoint::new(NOW);
-        let claim = structured_claim(1);
+        let claim = claim_of_waiter(1);
         endpoint.forward_claim(NOW, LOCAL, &OutgoingClaim { host: HOST, claim, details: details() }, Some(9));
         assert_eq!(endpoint.take_outgoing_messages(NOW, LOCAL), [(HOST, message_with(claim))]);
 

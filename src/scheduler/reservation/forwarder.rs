@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::ledger::{JOB_START_TIMEOUT, UNUSED_GRANT_LIFETIME};
 use crate::model::job::{AnswerDetails, ClaimDetails, ClaimIntent};
-use crate::model::reservation::{RETRY_SOON_BIT, expects_holder};
+use crate::model::reservation::RequestId;
 use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
 
 /// Enough for 500 commands that each wait at 16 hosts.
@@ -31,10 +31,10 @@ const ANSWER_LIFETIME: Duration = Duration::from_secs(3);
 /// a host skips a silent client.
 const REFUSAL_LIFETIME: Duration = Duration::from_millis(2_500);
 
-/// Claims in progress, by target host and request number.
+/// Claims in progress, by target host and id.
 #[derive(Clone, Debug, Default)]
 pub struct ClaimForwarder {
-    claims: BTreeMap<(NodeId, u64), ForwardedClaim>,
+    claims: BTreeMap<(NodeId, RequestId), ForwardedClaim>,
     outbox: Vec<OutgoingClaim>,
 }
 
@@ -76,7 +76,7 @@ impl ForwardedClaim {
     /// whether the grant is still valid.
     fn is_awaiting_holder(&self) -> bool {
         let is_grant = matches!(self.state, ClaimState::Answered(ClaimAnswer::Given(_), _) | ClaimState::Granted);
-        is_grant && expects_holder(self.outgoing.claim.request)
+        is_grant && self.outgoing.claim.request.expects_holder
     }
 }
 
@@ -89,13 +89,11 @@ impl OutgoingClaim {
     /// Whether this refusal may be repeated to the client without asking the host, which will send a wake-up.
     ///
     /// That needs a claim that waits in the host's queue. A claim with an empty `fitting` mask only keeps
-    /// its position there, and does not qualify. The host must not have said to retry soon, or that it could grant the
+    /// its position there, and does not qualify. The host must not be settling, or have said that it could grant the
     /// request (a shortfall of zero).
     fn is_cacheable_refusal(&self, answer: ClaimAnswer, details: AnswerDetails) -> bool {
         let is_queued = self.claim.waits && self.claim.fitting != 0;
-        is_queued
-            && details.shortfall != Some(0)
-            && matches!(answer, ClaimAnswer::NotNow(flags) if flags & RETRY_SOON_BIT == 0)
+        is_queued && details.shortfall != Some(0) && matches!(answer, ClaimAnswer::NotNow(_))
     }
 }
 
@@ -137,7 +135,7 @@ impl ClaimForwarder {
             }
             // Without room to track it, a new claim is refused here. A cancellation is still sent, but only once.
             None if is_full => {
-                if outgoing.claim.count == 0 {
+                if outgoing.claim.is_cancellation() {
                     self.outbox.push(outgoing.clone());
                 }
                 return Some((ClaimAnswer::NotNow(0), AnswerDetails::default()));
@@ -159,14 +157,14 @@ impl ClaimForwarder {
         None
     }
 
-    /// Records an answer from `host`. `Given(0)` acknowledges a cancellation and is never passed to a client.
-    pub fn receive_answer(&mut self, host: NodeId, request: u64, answer: ClaimAnswer, details: AnswerDetails) {
+    /// Records an answer from `host`. The acknowledgement of a cancellation is never passed to a client.
+    pub fn receive_answer(&mut self, host: NodeId, request: RequestId, answer: ClaimAnswer, details: AnswerDetails) {
         let Some(tracked_claim) = self.claims.get_mut(&(host, request)) else { return };
-        let is_grant = matches!(answer, ClaimAnswer::Given(1..));
+        let is_grant = matches!(answer, ClaimAnswer::Given(_));
         tracked_claim.was_granted |= is_grant;
 
         // The pair says whether a cancellation was sent, and whether this answer acknowledges one.
-        match (tracked_claim.outgoing.claim.count == 0, answer == ClaimAnswer::Given(0)) {
+        match (tracked_claim.outgoing.claim.is_cancellation(), answer == ClaimAnswer::Cancelled) {
             (true, true) => {
                 self.claims.remove(&(host, request));
             }
@@ -179,7 +177,7 @@ impl ClaimForwarder {
     }
 
     /// Records a wake-up from `host`. Returns whether a local client has this claim there.
-    pub fn receive_wake_up(&mut self, host: NodeId, request: u64) -> bool {
+    pub fn receive_wake_up(&mut self, host: NodeId, request: RequestId) -> bool {
         let Some(tracked_claim) = self.claims.get_mut(&(host, request)) else { return false };
         tracked_claim.has_received_wake_up = true;
         true
@@ -192,12 +190,12 @@ impl ClaimForwarder {
             // A grant is remembered while its holder may still arrive, so that a slow client can collect it, and it can
             // be cancelled if the client dies first.
             let is_awaiting_holder = tracked_claim.is_awaiting_holder();
-            let is_releasing_grant = tracked_claim.was_granted && tracked_claim.outgoing.claim.count == 0;
+            let is_releasing_grant = tracked_claim.was_granted && tracked_claim.outgoing.claim.is_cancellation();
             let lifetime = if is_awaiting_holder || is_releasing_grant { JOB_START_TIMEOUT } else { CLAIM_LIFETIME };
             now.since(tracked_claim.sent_at) <= lifetime
         });
 
-        let cancelled = self.claims.values().filter(|tracked_claim| tracked_claim.outgoing.claim.count == 0);
+        let cancelled = self.claims.values().filter(|tracked_claim| tracked_claim.outgoing.claim.is_cancellation());
         self.outbox.extend(cancelled.map(|tracked_claim| tracked_claim.outgoing.clone()));
     }
 
@@ -208,7 +206,7 @@ impl ClaimForwarder {
         for tracked_claim in self.claims.values_mut() {
             let is_recent_grant =
                 tracked_claim.state == ClaimState::Granted && now.since(tracked_claim.sent_at) < UNUSED_GRANT_LIFETIME;
-            if tracked_claim.outgoing.claim.count == 0 || is_recent_grant {
+            if tracked_claim.outgoing.claim.is_cancellation() || is_recent_grant {
                 continue;
             }
             let Some(pid) = tracked_claim.pid else { continue };
@@ -239,17 +237,17 @@ impl ClaimForwarder {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::model::Message;
     use crate::model::job::{DetailedClaim, JobId};
-    use crate::model::reservation::RequestId;
+    use crate::model::{ClaimOrder, Message};
 
     pub const HOST: NodeId = NodeId::from_u64(1);
     pub const NOW: Timestamp = Timestamp::from_micros(1);
-    pub const CLAIM: Claim = Claim { request: 7, fitting: 1, count: 1, waits: true };
+    const REQUEST: RequestId = RequestId { expects_holder: false, waiter: 7, attempt: 0 };
+    const CLAIM: Claim = Claim { request: REQUEST, fitting: 1, count: 1, waits: true };
     const NO_DETAILS: AnswerDetails = AnswerDetails { reason: None, shortfall: None };
 
-    pub fn structured_claim(waiter: u32) -> Claim {
-        Claim { request: RequestId { expects_holder: true, waiter, attempt: 0 }.encode(), ..CLAIM }
+    pub fn claim_of_waiter(waiter: u32) -> Claim {
+        Claim { request: RequestId { expects_holder: true, waiter, attempt: 0 }, ..CLAIM }
     }
 
     pub fn details() -> ClaimDetails {
@@ -262,7 +260,7 @@ pub(super) mod tests {
             hosts: 1,
             time_limit_seconds: None,
             submitted_unix_micros: 0,
-            turn_unix_seconds: 0,
+            order: ClaimOrder::SingleHost { date_unix_seconds: 0 },
             followers: 0,
             intent: ClaimIntent::default(),
             gpu_share_mib: 0,
@@ -278,14 +276,14 @@ pub(super) mod tests {
     }
 
     fn detailed(details: ClaimDetails) -> OutgoingClaim {
-        OutgoingClaim { host: HOST, claim: structured_claim(1), details }
+        OutgoingClaim { host: HOST, claim: claim_of_waiter(1), details }
     }
 
     /// A forwarder whose client has collected this refusal of `outgoing`.
-    fn refused(outgoing: &OutgoingClaim, flags: u32) -> ClaimForwarder {
+    fn refused(outgoing: &OutgoingClaim, refusal: ClaimAnswer) -> ClaimForwarder {
         let mut forwarder = ClaimForwarder::default();
         forwarder.claim(NOW, outgoing, Some(9));
-        forwarder.receive_answer(HOST, outgoing.claim.request, ClaimAnswer::NotNow(flags), NO_DETAILS);
+        forwarder.receive_answer(HOST, outgoing.claim.request, refusal, NO_DETAILS);
         assert!(forwarder.claim(NOW, outgoing, Some(9)).is_some());
         forwarder.take_outbox();
         forwarder
@@ -294,7 +292,7 @@ pub(super) mod tests {
     #[test]
     fn unchanged_claim_is_resent_only_after_cached_refusal_expires() {
         let (outgoing, next_round) = (detailed(details()), NOW.after(Duration::from_secs(1)));
-        let mut forwarder = refused(&outgoing, 4);
+        let mut forwarder = refused(&outgoing, ClaimAnswer::NotNow(4));
         assert_eq!(forwarder.claim(next_round, &outgoing, None), Some((ClaimAnswer::NotNow(4), NO_DETAILS)));
         assert_eq!(forwarder.take_outbox(), []);
         assert_eq!(forwarder.claim(NOW.after(REFUSAL_LIFETIME), &outgoing, None), None);
@@ -306,12 +304,12 @@ pub(super) mod tests {
         let outgoing = detailed(details());
         let intent = ClaimIntent { set_aside: true, is_probe: false };
         for changed in [ClaimDetails { intent, ..details() }, ClaimDetails { followers: 7, ..details() }] {
-            assert_eq!(refused(&outgoing, 0).claim(NOW, &detailed(changed), None), None);
+            assert_eq!(refused(&outgoing, ClaimAnswer::NotNow(0)).claim(NOW, &detailed(changed), None), None);
         }
-        let mut woken = refused(&outgoing, 0);
+        let mut woken = refused(&outgoing, ClaimAnswer::NotNow(0));
         assert!(woken.receive_wake_up(HOST, outgoing.claim.request));
         assert_eq!(woken.claim(NOW, &outgoing, None), None);
-        assert_eq!(refused(&outgoing, RETRY_SOON_BIT).claim(NOW, &outgoing, None), None);
+        assert_eq!(refused(&outgoing, ClaimAnswer::Settling(0)).claim(NOW, &outgoing, None), None);
     }
 
     /// What a client collects if it returns `pause` after its claim.
@@ -326,19 +324,14 @@ pub(super) mod tests {
     #[test]
     fn slow_client_collects_its_grant() {
         let grant = ClaimAnswer::Given(1);
-        assert_eq!(collect_after(2 * ANSWER_LIFETIME, structured_claim(1), grant), Some(grant));
-        assert_eq!(collect_after(2 * CLAIM_LIFETIME, structured_claim(1), grant), Some(grant));
-        assert_eq!(collect_after(2 * JOB_START_TIMEOUT, structured_claim(1), grant), None);
+        assert_eq!(collect_after(2 * ANSWER_LIFETIME, claim_of_waiter(1), grant), Some(grant));
+        assert_eq!(collect_after(2 * CLAIM_LIFETIME, claim_of_waiter(1), grant), Some(grant));
+        assert_eq!(collect_after(2 * JOB_START_TIMEOUT, claim_of_waiter(1), grant), None);
     }
 
     #[test]
     fn other_stale_answers_are_discarded() {
-        let listing = Claim { request: RequestId { expects_holder: false, waiter: 1, attempt: 0 }.encode(), ..CLAIM };
-        for (claim, answer) in [
-            (structured_claim(1), ClaimAnswer::NotNow(0)),
-            (listing, ClaimAnswer::Given(1)),
-            (CLAIM, ClaimAnswer::Given(1)),
-        ] {
+        for (claim, answer) in [(claim_of_waiter(1), ClaimAnswer::NotNow(0)), (CLAIM, ClaimAnswer::Given(1))] {
             assert_eq!(collect_after(2 * ANSWER_LIFETIME, claim, answer), None, "{claim:?} {answer:?}");
         }
     }
@@ -346,11 +339,11 @@ pub(super) mod tests {
     #[test]
     fn set_aside_claim_is_cancelled_when_client_dies() {
         let intent = ClaimIntent { set_aside: true, is_probe: true };
-        let mut forwarder = refused(&detailed(ClaimDetails { intent, ..details() }), 0);
+        let mut forwarder = refused(&detailed(ClaimDetails { intent, ..details() }), ClaimAnswer::NotNow(0));
         forwarder.cancel_dead_client_claims(NOW, |_| false);
         assert_eq!(
             forwarder.take_outbox(),
-            [OutgoingClaim { claim: structured_claim(1).cancellation(), ..detailed(details()) }]
+            [OutgoingClaim { claim: claim_of_waiter(1).cancellation(), ..detailed(details()) }]
         );
     }
 
@@ -359,7 +352,7 @@ pub(super) mod tests {
         let mut forwarder = ClaimForwarder::default();
         forwarder.claim(NOW, &to_host(CLAIM.cancellation()), None);
         for _ in 0..2 {
-            forwarder.receive_answer(HOST, 7, ClaimAnswer::Given(0), NO_DETAILS);
+            forwarder.receive_answer(HOST, REQUEST, ClaimAnswer::Cancelled, NO_DETAILS);
             assert_eq!(forwarder.claim(NOW, &to_host(CLAIM), None), None);
         }
     }
@@ -368,19 +361,19 @@ pub(super) mod tests {
     fn cancellation_is_sent_until_acknowledged() {
         let mut forwarder = ClaimForwarder::default();
         forwarder.claim(NOW, &to_host(CLAIM), None);
-        forwarder.receive_answer(HOST, 7, ClaimAnswer::NotNow(0), NO_DETAILS);
+        forwarder.receive_answer(HOST, REQUEST, ClaimAnswer::NotNow(0), NO_DETAILS);
         forwarder.claim(NOW, &to_host(CLAIM.cancellation()), None);
         forwarder.tick(NOW);
         assert_eq!(forwarder.take_outbox(), [CLAIM, CLAIM.cancellation(), CLAIM.cancellation()].map(to_host));
-        forwarder.receive_answer(HOST, 7, ClaimAnswer::Given(0), NO_DETAILS);
+        forwarder.receive_answer(HOST, REQUEST, ClaimAnswer::Cancelled, NO_DETAILS);
         assert!(forwarder.is_idle());
     }
 
     #[test]
     fn claims_beyond_the_limit_are_refused() {
         let mut forwarder = ClaimForwarder::default();
-        for request in 100..100 + CLAIMS_MAX as u64 {
-            forwarder.claim(NOW, &to_host(Claim { request, ..CLAIM }), None);
+        for waiter in 100..100 + CLAIMS_MAX as u32 {
+            forwarder.claim(NOW, &to_host(claim_of_waiter(waiter)), None);
         }
         assert_eq!(forwarder.claim(NOW, &to_host(CLAIM), None), Some((ClaimAnswer::NotNow(0), NO_DETAILS)));
 
@@ -391,7 +384,7 @@ pub(super) mod tests {
 
     #[test]
     fn dead_client_loses_its_reservation_after_30_seconds() {
-        let claim = structured_claim(1);
+        let claim = claim_of_waiter(1);
         let mut forwarder = ClaimForwarder::default();
         forwarder.claim(NOW, &to_host(claim), Some(9));
         forwarder.receive_answer(HOST, claim.request, ClaimAnswer::Given(1), NO_DETAILS);
@@ -406,7 +399,7 @@ pub(super) mod tests {
 
     #[test]
     fn reservation_is_released_after_a_network_partition() {
-        let claim = structured_claim(1);
+        let claim = claim_of_waiter(1);
         let is_cancellation_resent = |answer, cancel: &dyn Fn(&mut ClaimForwarder, Timestamp)| {
             let mut forwarder = ClaimForwarder::default();
             forwarder.claim(NOW, &to_host(claim), Some(9));

@@ -279,7 +279,7 @@ impl ReservationLedger {
     }
 
     fn mark_request_finished(&mut self, request: u64) {
-        // A random number has no attempt counter, so its client may use it again.
+        // A job that claimed nothing has a random number, for which no delayed claim can arrive.
         if RequestId::decode(request).is_some() && !self.finished_requests.contains(&request) {
             self.finished_requests.truncate(FINISHED_REQUESTS_MAX - 1);
             self.finished_requests.push_front(request);

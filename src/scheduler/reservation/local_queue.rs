@@ -10,11 +10,11 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::model::Timestamp;
 use crate::model::job::{
     ClaimDetails, ClaimIntent, HELD_SHAPE, JobId, JobRequest, WAITING_JOBS_PER_USER_MAX, WaitReason,
 };
 use crate::model::reservation::{ProcessToken, QueuePosition, WaitStatus};
+use crate::model::{ClaimOrder, SubmissionKey, Timestamp};
 
 /// The turns for one user's jobs of one shape. With more than one, the user is still queued at every host while one job
 /// starts.
@@ -85,9 +85,9 @@ pub struct LocalQueue {
 #[derive(Clone, Debug, Default)]
 struct UserQueue {
     name: String,
-    /// By time of submission, in microseconds since the Unix epoch.
-    entries: BTreeMap<(u64, JobId), Entry>,
-    submission_times: BTreeMap<JobId, u64>,
+    /// In order of submission, with the interactive jobs first.
+    entries: BTreeMap<(SubmissionKey, JobId), Entry>,
+    submission_times: BTreeMap<JobId, SubmissionKey>,
     processes: BTreeMap<ProcessToken, Process>,
     last_checked_process: Option<ProcessToken>,
     needs_rescheduling: bool,
@@ -133,8 +133,9 @@ impl LocalQueue {
         self.check_user_job_limit(client.uid, &jobs)?;
         for job in jobs {
             self.last_registration_micros = time.unix_micros.max(self.last_registration_micros + 1);
-            let submitted =
-                self.last_registration_micros.saturating_sub(u64::from(job.age_seconds) * MICROS_PER_SECOND);
+            let submitted = SubmissionKey(
+                self.last_registration_micros.saturating_sub(u64::from(job.age_seconds) * MICROS_PER_SECOND),
+            );
 
             let user = self.users.entry(client.uid).or_default();
             user.move_if_new_to_client(client.token, job.id, submitted);
@@ -161,7 +162,7 @@ impl LocalQueue {
     ) -> Result<QueuePosition, QueueFull> {
         self.check_user_job_limit(client.uid, std::slice::from_ref(&job))?;
         let user = self.users.entry(client.uid).or_default();
-        let key = user.register(time, client, job, status.submitted_unix_micros);
+        let key = user.register(time, client, job, status.submitted);
 
         if let Some(entry) = user.entries.get_mut(&key) {
             let before = (entry.is_starting(), entry.is_avoiding_hosts);
@@ -215,9 +216,22 @@ impl LocalQueue {
             let submitted = *queue.submission_times.get(&job.id)?;
             Some((submitted, queue.entries.get(&(submitted, job.id))?))
         });
-        let first_active_time = queued.and_then(|(_, entry)| entry.first_active_unix_seconds);
+        let first_turn = queued.and_then(|(_, entry)| entry.first_active_unix_seconds);
+        let first_turn_unix_seconds = first_turn.unwrap_or(time.unix_micros / MICROS_PER_SECOND);
+        let key = queued.map_or(SubmissionKey(time.unix_micros), |(submitted, _)| submitted);
+        let submission = key.submission(first_turn_unix_seconds);
 
-        let mut details = ClaimDetails {
+        let order = if submission.is_interactive {
+            ClaimOrder::Interactive { first_turn_unix_seconds }
+        } else if job.hosts > 1 {
+            ClaimOrder::MultiHost { first_turn_unix_seconds }
+        } else {
+            let earlier_start = queued.and_then(|(_, entry)| entry.earlier_start_unix_seconds);
+            let date_unix_seconds = earlier_start.unwrap_or(submission.unix_micros / MICROS_PER_SECOND);
+            ClaimOrder::SingleHost { date_unix_seconds }
+        };
+
+        ClaimDetails {
             user,
             job: job.id,
             cpus: job.resources.cpus,
@@ -225,18 +239,12 @@ impl LocalQueue {
             min_free_memory_mib: job.min_free_memory_mib,
             hosts: job.hosts,
             time_limit_seconds: job.time_limit_seconds,
-            submitted_unix_micros: queued.map_or(time.unix_micros, |(submitted, _)| submitted),
-            turn_unix_seconds: first_active_time.unwrap_or(time.unix_micros / MICROS_PER_SECOND),
+            submitted_unix_micros: submission.unix_micros,
+            order,
             followers: queued.map_or(0, |(_, entry)| entry.followers),
             intent,
             gpu_share_mib: job.resources.gpu_share_mib,
-        };
-
-        if details.states_date() {
-            let earlier_start = queued.and_then(|(_, entry)| entry.earlier_start_unix_seconds);
-            details.turn_unix_seconds = earlier_start.unwrap_or(details.submitted_unix_micros / MICROS_PER_SECOND);
         }
-        details
     }
 
     /// Removes the jobs of dead processes, and passes over those of stopped ones.
@@ -296,7 +304,13 @@ impl LocalQueue {
 
 impl UserQueue {
     /// Returns the key of the job's entry.
-    fn register(&mut self, time: ClockReadings, client: QueueClient, job: JobRequest, submitted: u64) -> (u64, JobId) {
+    fn register(
+        &mut self,
+        time: ClockReadings,
+        client: QueueClient,
+        job: JobRequest,
+        submitted: SubmissionKey,
+    ) -> (SubmissionKey, JobId) {
         let process = Process { pid: client.pid, last_heard: time.now, is_silent: false, has_turn: false };
         self.processes.entry(client.token).or_insert(process);
         self.record_activity(time.now, client.token);
@@ -328,7 +342,7 @@ impl UserQueue {
     /// equal share. A job without GPUs costs no GPU job its place, and one that reserves nothing costs no job its place.
     ///
     /// Only the first try counts, or a job whose logins keep failing would keep its user's other jobs at the back.
-    fn record_start(&mut self, time: ClockReadings, key: (u64, JobId)) {
+    fn record_start(&mut self, time: ClockReadings, key: (SubmissionKey, JobId)) {
         let Some(entry) = self.entries.get_mut(&key) else { return };
         if entry.has_tried_to_start || entry.request.resources.is_empty() {
             return;
@@ -347,7 +361,7 @@ impl UserQueue {
     ///
     /// After a restart of the daemon, the runner's child may register the job first. Ages are in whole seconds, so the
     /// child's time could put the job out of order.
-    fn move_if_new_to_client(&mut self, token: ProcessToken, id: JobId, submitted: u64) {
+    fn move_if_new_to_client(&mut self, token: ProcessToken, id: JobId, submitted: SubmissionKey) {
         let Some(time) = self.submission_times.get_mut(&id) else { return };
         let Some(entry) = self.entries.remove(&(*time, id)) else { return };
         if !entry.processes.contains(&token) {

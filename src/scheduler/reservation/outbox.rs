@@ -79,7 +79,7 @@ impl Backlog {
 
 #[cfg(test)]
 mod tests {
-    use super::super::forwarder::tests::{HOST, NOW, details, message_with, structured_claim};
+    use super::super::forwarder::tests::{HOST, NOW, claim_of_waiter, details, message_with};
     use super::*;
     use crate::model::Claim;
 
@@ -98,7 +98,7 @@ mod tests {
     fn claims_are_batched_in_order() {
         let mut outbox = ClaimOutbox::default();
         (0..1_000).for_each(|waiter| {
-            outbox.push(OutgoingClaim { host: HOST, claim: structured_claim(waiter), details: details() })
+            outbox.push(OutgoingClaim { host: HOST, claim: claim_of_waiter(waiter), details: details() })
         });
         let (messages, _) = drain(&mut outbox);
         assert_eq!(messages.len(), 1_000_usize.div_ceil(CLAIMS_PER_DATAGRAM));
@@ -106,14 +106,14 @@ mod tests {
             Message::DetailedClaims(claims) => claims,
             other => panic!("unexpected {other:?}"),
         });
-        assert!(sent.map(|detailed| detailed.claim).eq((0..1_000).map(structured_claim)));
+        assert!(sent.map(|detailed| detailed.claim).eq((0..1_000).map(claim_of_waiter)));
     }
 
     #[test]
     fn datagrams_are_rate_limited() {
         let mut outbox = ClaimOutbox::default();
         for waiter in 0..201 * CLAIMS_PER_DATAGRAM as u32 {
-            outbox.push(OutgoingClaim { host: HOST, claim: structured_claim(waiter), details: details() });
+            outbox.push(OutgoingClaim { host: HOST, claim: claim_of_waiter(waiter), details: details() });
         }
         let (messages, duration) = drain(&mut outbox);
         assert_eq!((messages.len(), duration), (201, Duration::from_secs(1)));
@@ -122,7 +122,7 @@ mod tests {
     #[test]
     fn cancellation_replaces_an_unsent_claim() {
         let mut outbox = ClaimOutbox::default();
-        let claims: [Claim; 2] = [structured_claim(1), structured_claim(1).cancellation()];
+        let claims: [Claim; 2] = [claim_of_waiter(1), claim_of_waiter(1).cancellation()];
         claims.into_iter().for_each(|claim| outbox.push(OutgoingClaim { host: HOST, claim, details: details() }));
         assert_eq!(drain(&mut outbox).0, [(HOST, message_with(claims[1]))]);
     }
@@ -132,7 +132,7 @@ mod tests {
         let mut outbox = ClaimOutbox::default();
         let mut messages = Vec::new();
         for waiter in 0..300 {
-            outbox.push(OutgoingClaim { host: HOST, claim: structured_claim(waiter), details: details() });
+            outbox.push(OutgoingClaim { host: HOST, claim: claim_of_waiter(waiter), details: details() });
             outbox.take_messages(NOW, &mut messages);
         }
         assert_eq!(messages.len(), 101);

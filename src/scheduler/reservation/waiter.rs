@@ -19,7 +19,7 @@ use std::time::Duration;
 use set_aside::SetAsideHostSelector;
 
 use crate::model::job::{AnswerDetails, ClaimIntent, WaitReason};
-use crate::model::reservation::{RETRY_SOON_BIT, RequestId, WAITERS_AHEAD_MASK};
+use crate::model::reservation::RequestId;
 use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
 
 /// Number of hosts at which a request queues.
@@ -171,7 +171,7 @@ impl Waiter {
 
     /// Returns the claim to send to `host`. With no `acceptable_gpus`, the claim only keeps a queue position there.
     pub fn build_claim(&mut self, now: Timestamp, host: NodeId, acceptable_gpus: u32) -> Claim {
-        let request = RequestId { attempt: *self.attempt_by_host.entry(host).or_default(), ..self.id }.encode();
+        let request = RequestId { attempt: *self.attempt_by_host.entry(host).or_default(), ..self.id };
         let claim = Claim {
             request,
             fitting: acceptable_gpus,
@@ -214,10 +214,12 @@ impl Waiter {
                 // A request without GPUs may be granted the `JOB_SLOT` bit, which is not a GPU.
                 return Some(ClaimOutcome::Granted(devices & !Claim::JOB_SLOT));
             }
-            Some(ClaimAnswer::NotNow(flags)) if flags & RETRY_SOON_BIT != 0 => BlockReason::Settling,
-            Some(ClaimAnswer::NotNow(flags)) => BlockReason::Queued(flags & WAITERS_AHEAD_MASK),
-            Some(ClaimAnswer::Given(_)) | None if now.since(self.last_claim_at) < timeout => return None,
-            Some(ClaimAnswer::Given(_)) | None => BlockReason::Silent,
+            Some(ClaimAnswer::Settling(_)) => BlockReason::Settling,
+            Some(ClaimAnswer::NotNow(ahead)) => BlockReason::Queued(ahead),
+            Some(ClaimAnswer::Given(_) | ClaimAnswer::Cancelled) | None if now.since(self.last_claim_at) < timeout => {
+                return None;
+            }
+            Some(ClaimAnswer::Given(_) | ClaimAnswer::Cancelled) | None => BlockReason::Silent,
         };
 
         self.block_reasons.push((block_reason, host));
@@ -375,7 +377,7 @@ mod tests {
 
     #[test]
     fn missing_answer_or_empty_grant_does_not_start_job() {
-        for answer in [None, Some(ClaimAnswer::Given(0))] {
+        for answer in [None, Some(ClaimAnswer::Cancelled)] {
             let mut waiter = waiter(WaitLimit::None);
             waiter.build_claim(at_seconds(0), HOST, 1);
             assert_eq!(waiter.interpret_answer(at_seconds(0), HOST, answer), None);
@@ -388,9 +390,13 @@ mod tests {
 
     #[test]
     fn non_waiting_request_retries_while_gpu_state_is_unknown() {
-        for (flags, second, retries) in [(RETRY_SOON_BIT, 10, true), (RETRY_SOON_BIT, 20, false), (0, 1, false)] {
+        for (refusal, second, retries) in [
+            (ClaimAnswer::Settling(0), 10, true),
+            (ClaimAnswer::Settling(0), 20, false),
+            (ClaimAnswer::NotNow(0), 1, false),
+        ] {
             let mut waiter = waiter(WaitLimit::None);
-            waiter.interpret_answer(at_seconds(second), HOST, Some(ClaimAnswer::NotNow(flags)));
+            waiter.interpret_answer(at_seconds(second), HOST, Some(refusal));
             assert_eq!(waiter.end_round(at_seconds(second)).is_some(), retries);
         }
     }

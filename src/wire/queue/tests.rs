@@ -4,9 +4,9 @@ use crate::model::job::{
 };
 use crate::model::reservation::{
     HoldReservationAnswer, HoldReservationRequest, JOBS_PER_REQUEST_MAX, JobLimits, ProcessToken, QueuePosition,
-    QueueReply, QueueRequest, SubscriptionTopic, WaitStatus,
+    QueueReply, QueueRequest, RequestId, SubscriptionTopic, WaitStatus,
 };
-use crate::model::{Claim, ClaimAnswer, Message, NodeId};
+use crate::model::{Claim, ClaimAnswer, ClaimOrder, Message, NodeId, SubmissionKey};
 use crate::wire::client::{FrameError, Reply, Request, decode_reply, decode_request, encode_reply, encode_request};
 use crate::wire::datagram::{DecodeError, decode, encode};
 use crate::wire::limits::PLAINTEXT_LEN_MIN;
@@ -15,7 +15,8 @@ use crate::wire::samples::decode_hex;
 const TOKEN: ProcessToken = ProcessToken(9);
 const ID: JobId = JobId::from_random(1);
 const RESOURCES: Resources = Resources { gpus: 2, cpus: 3, memory_mib: 4, gpu_share_mib: 0 };
-const CLAIM: Claim = Claim { request: 7, fitting: 3, count: 2, waits: true };
+const REQUEST: RequestId = RequestId { expects_holder: true, waiter: 5, attempt: 7 };
+const CLAIM: Claim = Claim { request: REQUEST, fitting: 3, count: 2, waits: true };
 const INTENT: ClaimIntent = ClaimIntent { set_aside: true, is_probe: false };
 const DETAILS: AnswerDetails = AnswerDetails { reason: Some(WaitReason::Cpus), shortfall: Some(5) };
 
@@ -46,7 +47,7 @@ fn detailed_claim() -> DetailedClaim {
         hosts: 5,
         time_limit_seconds: Some(6),
         submitted_unix_micros: 7,
-        turn_unix_seconds: 8,
+        order: ClaimOrder::MultiHost { first_turn_unix_seconds: 8 },
         followers: 9,
         intent: INTENT,
         gpu_share_mib: 0,
@@ -57,7 +58,7 @@ fn detailed_claim() -> DetailedClaim {
 #[test]
 fn queue_request_encoding_is_stable() {
     let host = NodeId::from_u64(1);
-    let status = WaitStatus { submitted_unix_micros: 7, reason: Some(WaitReason::Gpus), is_avoiding_hosts: true };
+    let status = WaitStatus { submitted: SubmissionKey(7), reason: Some(WaitReason::Gpus), is_avoiding_hosts: true };
     let hold = HoldReservationRequest {
         host,
         request: 2,
@@ -83,7 +84,7 @@ fn queue_request_encoding_is_stable() {
         (Request::Queue(QueueRequest::Wait(TOKEN, job(), status)), format!("87 01 181a 09 {JOB_HEX} 07 01 f5")),
         (
             Request::Queue(QueueRequest::Claim(host, CLAIM, job(), INTENT)),
-            format!("8a 01 181b 46 000000000001 07 03 02 f5 {JOB_HEX} f5 f4"),
+            format!("8a 01 181b 46 000000000001 1bb478f00000005007 03 02 f5 {JOB_HEX} f5 f4"),
         ),
         (
             Request::Queue(QueueRequest::Hold(hold, held)),
@@ -104,6 +105,9 @@ fn queue_reply_encoding_is_stable() {
         (QueueReply::ReservedGpus(5), "83 01 181b 05"),
         (QueueReply::Position(QueuePosition { has_turn: false, ahead: 3 }), "84 01 17 f4 03"),
         (QueueReply::Claimed(Some(ClaimAnswer::NotNow(4)), DETAILS), "86 01 1818 01 04 02 05"),
+        (QueueReply::Claimed(Some(ClaimAnswer::Settling(4)), DETAILS), "86 01 1818 01 1a80000004 02 05"),
+        (QueueReply::Claimed(Some(ClaimAnswer::Given(4)), DETAILS), "86 01 1818 00 04 02 05"),
+        (QueueReply::Claimed(Some(ClaimAnswer::Cancelled), DETAILS), "86 01 1818 00 00 02 05"),
         (QueueReply::Claimed(None, AnswerDetails::default()), "86 01 1818 03 00 f6 f6"),
         (
             QueueReply::Held(HoldReservationAnswer::Held { devices: 0, idle_seconds: 3 }, LIMITS),
@@ -149,13 +153,13 @@ fn largest_enqueue_request_round_trips() {
 
 #[test]
 fn detailed_claim_and_answer_encoding_is_stable() {
-    let answer = DetailedAnswer { request: 7, answer: ClaimAnswer::NotNow(4), details: DETAILS };
+    let answer = DetailedAnswer { request: REQUEST, answer: ClaimAnswer::NotNow(4), details: DETAILS };
     for (message, text) in [
         (
             Message::DetailedClaims(vec![detailed_claim()]),
-            "82 15 81 90 07 03 02 f5 6161 01 02 03 04 05 06 07 08 09 f5 f4",
+            "82 15 81 90 1bb478f00000005007 03 02 f5 6161 01 02 03 04 05 06 07 08 09 f5 f4",
         ),
-        (Message::DetailedAnswers(vec![answer]), "82 16 81 85 07 01 04 02 05"),
+        (Message::DetailedAnswers(vec![answer]), "82 16 81 85 1bb478f00000005007 01 04 02 05"),
     ] {
         let bytes = decode_hex(text);
         assert_eq!(encode(&message, PLAINTEXT_LEN_MIN), std::slice::from_ref(&bytes));
@@ -165,12 +169,38 @@ fn detailed_claim_and_answer_encoding_is_stable() {
 }
 
 #[test]
+fn two_times_give_the_order() {
+    // Each job was submitted at 1,800,000,000 s, and the second time is 5 s later.
+    let unix_seconds = 1_800_000_005;
+    let submitted_hex = "0006651728988000";
+    let backdated_hex = "00054645afd1c000";
+    for (hosts, order, key_hex) in [
+        (1, ClaimOrder::SingleHost { date_unix_seconds: unix_seconds }, submitted_hex),
+        (2, ClaimOrder::MultiHost { first_turn_unix_seconds: unix_seconds }, submitted_hex),
+        (1, ClaimOrder::Interactive { first_turn_unix_seconds: unix_seconds }, backdated_hex),
+        (2, ClaimOrder::Interactive { first_turn_unix_seconds: unix_seconds }, backdated_hex),
+    ] {
+        let submitted_unix_micros = 1_800_000_000_000_000;
+        let details = ClaimDetails { hosts, submitted_unix_micros, order, ..detailed_claim().details };
+        let message = Message::DetailedClaims(vec![DetailedClaim { claim: CLAIM, details }]);
+        let bytes = decode_hex(&format!(
+            "82 15 81 90 1bb478f00000005007 03 02 f5 6161 01 02 03 04 0{hosts} 06 1b{key_hex} 1a6b49d205 09 f5 f4"
+        ));
+
+        assert_eq!(encode(&message, PLAINTEXT_LEN_MIN), std::slice::from_ref(&bytes));
+        assert_eq!(decode(&bytes), Ok(message));
+    }
+}
+
+#[test]
 fn malformed_detailed_claims_and_answers_are_rejected() {
     for (text, error) in [
-        ("82 15 81 90 07 03 11 f5 6161 01 02 03 04 05 06 07 08 09 f5 f4", DecodeError::OutOfRange), // 17 GPUs
-        ("82 15 81 90 07 03 02 f5 611b 01 02 03 04 05 06 07 08 09 f5 f4", DecodeError::OutOfRange), // an escape as the name
-        ("82 15 81 91 07 03 02 f5 6161 01 02 03 04 05 06 07 08 09 f5 f4 00", DecodeError::Malformed), // a field too many
-        ("82 16 81 85 07 03 00 f6 f6", DecodeError::OutOfRange), // "not answered yet"
+        ("82 15 81 90 1bb478f00000005007 03 11 f5 6161 01 02 03 04 05 06 07 08 09 f5 f4", DecodeError::OutOfRange), // 17 GPUs
+        ("82 15 81 90 1bb478f00000005007 03 02 f5 611b 01 02 03 04 05 06 07 08 09 f5 f4", DecodeError::OutOfRange), // an escape as the name
+        ("82 15 81 91 1bb478f00000005007 03 02 f5 6161 01 02 03 04 05 06 07 08 09 f5 f4 00", DecodeError::Malformed), // a field too many
+        ("82 16 81 85 1bb478f00000005007 03 00 f6 f6", DecodeError::OutOfRange), // "not answered yet"
+        ("82 16 81 85 07 01 04 02 05", DecodeError::OutOfRange),                 // a request number without the tag
+        ("84 12 1bb478f00000005007 01 04", DecodeError::OutOfRange),             // a refusal in place of a wake-up
         ("83 16 80 00", DecodeError::Malformed),
     ] {
         assert_eq!(decode(&decode_hex(text)), Err(error), "{text}");
@@ -188,12 +218,12 @@ fn batch_of_longest_claims_fits_one_datagram() {
         hosts: u16::MAX,
         time_limit_seconds: Some(u32::MAX),
         submitted_unix_micros: u64::MAX,
-        turn_unix_seconds: u64::MAX,
+        order: ClaimOrder::MultiHost { first_turn_unix_seconds: u64::MAX },
         followers: u32::MAX,
         intent: INTENT,
         gpu_share_mib: 0,
     };
-    let claim = Claim { request: u64::MAX, fitting: Claim::ALL, ..CLAIM };
+    let claim = Claim { fitting: Claim::ALL, ..CLAIM };
     let message = Message::DetailedClaims(vec![DetailedClaim { claim, details }; CLAIMS_PER_DATAGRAM]);
     let plaintexts = encode(&message, PLAINTEXT_LEN_MIN);
     assert_eq!((plaintexts.len(), decode(&plaintexts[0])), (1, Ok(message)));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use peermon::model::job::{AnswerDetails, ClaimIntent, HostedJob, JobRequest, Resources, WaitReason};
 use peermon::model::reservation::{HoldReservationAnswer, HoldReservationRequest, ProcessToken, RequestId, WaitStatus};
-use peermon::model::{Claim, ClaimAnswer, Timestamp};
+use peermon::model::{Claim, ClaimAnswer, ClaimOrder, SubmissionKey, Timestamp};
 use peermon::scheduler::dispatch::evidence::Placement;
 use peermon::scheduler::dispatch::similarity;
 use peermon::scheduler::reservation::forwarder::OutgoingClaim;
@@ -180,8 +180,8 @@ impl Job {
     /// Returns whether the job has its turn.
     fn report_waiting(&self, lab: &mut Lab, reason: Option<WaitReason>) -> bool {
         let time = lab.queue_time();
-        let submitted_unix_micros = self.submission.submitted.as_micros() as u64;
-        let status = WaitStatus { submitted_unix_micros, reason, is_avoiding_hosts: false };
+        let submitted = SubmissionKey(self.submission.submitted.as_micros() as u64);
+        let status = WaitStatus { submitted, reason, is_avoiding_hosts: false };
         let request = self.submission.request.clone();
         let has_turn = lab.with_daemon(self.origin, |daemon| {
             daemon.queue.report_waiting(time, self.queue_client(), request, status).unwrap().has_turn
@@ -226,7 +226,7 @@ impl Job {
                 let (active_gpu_mask, age_seconds) = (0, 0);
                 let hold = HoldReservationRequest {
                     host: node(host),
-                    request,
+                    request: request.encode(),
                     acceptable_gpus,
                     count,
                     active_gpu_mask,
@@ -371,7 +371,10 @@ impl Job {
             let mut details =
                 daemon.queue.claim_details(time, self.uid, self.user_name(), &self.submission.request, intent);
             if omits_date {
-                details.turn_unix_seconds = details.submitted_unix_micros / 1_000_000;
+                let (ClaimOrder::SingleHost { date_unix_seconds: second }
+                | ClaimOrder::MultiHost { first_turn_unix_seconds: second }
+                | ClaimOrder::Interactive { first_turn_unix_seconds: second }) = &mut details.order;
+                *second = details.submitted_unix_micros / 1_000_000;
             }
             let outgoing = OutgoingClaim { host: node(host), claim, details };
             daemon.forward_claim(time.now, node(self.origin), &outgoing, Some(self.number))

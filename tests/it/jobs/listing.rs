@@ -5,6 +5,7 @@ use std::os::unix::net::UnixStream;
 
 use nix::sys::signal::Signal;
 use peermon::facts::Gpus;
+use peermon::model::SubmissionKey;
 use peermon::model::job::{HostedJob, JobId, JobList, JobRequest, JobState, JobSummary, Resources, WaitReason};
 use peermon::model::job_list::JobScope;
 use peermon::model::reservation::{
@@ -83,7 +84,7 @@ fn wait_reason_states_what_job_needs() {
             age_seconds: 0,
             shape: number,
         };
-        let status = WaitStatus { submitted_unix_micros: number, reason: Some(reason), is_avoiding_hosts: false };
+        let status = WaitStatus { submitted: SubmissionKey(number), reason: Some(reason), is_avoiding_hosts: false };
         exchange(&cluster.hosts[0], &Request::Queue(QueueRequest::Wait(ProcessToken(1), job, status)));
         cluster.hosts[0].wait_until("jobs --all", |stdout| stdout.contains(expected));
     }

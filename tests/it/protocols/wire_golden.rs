@@ -12,12 +12,13 @@ use std::path::{Path, PathBuf};
 use peermon::cluster::auth::SessionKeys;
 use peermon::cluster::session::{DecryptedDatagram, Keyring, Session};
 use peermon::facts::{HostFacts, Load};
+use peermon::model::reservation::RequestId;
 use peermon::model::{
-    Age, Aged, BackfillMessage, BlockedOperation, Body, ChainLink, Checkup, ClaimAnswer, ConfiguredProperties,
-    DaemonStatus, Departure, Destination, Endpoint, FileInUse, HostMetadata, HostName, HostState, HostView, Inquiry,
-    IntervalInUse, KnownVersion, Member, Message, NetworkList, NodeId, OptionalFacts, OriginProof, PeerFinding,
-    Reachability, Record, RejectCount, Report, SeedFinding, SeedState, Sender, SessionId, StateCounts, Suspicion,
-    Timestamp, UnknownRecord, Urgency, Verdict, Version,
+    Age, Aged, BackfillMessage, BlockedOperation, Body, ChainLink, Checkup, ConfiguredProperties, DaemonStatus,
+    Departure, Destination, Endpoint, FileInUse, HostMetadata, HostName, HostState, HostView, Inquiry, IntervalInUse,
+    KnownVersion, Member, Message, NetworkList, NodeId, OptionalFacts, OriginProof, PeerFinding, Reachability, Record,
+    RejectCount, Report, SeedFinding, SeedState, Sender, SessionId, StateCounts, Suspicion, Timestamp, UnknownRecord,
+    Urgency, Verdict, Version,
 };
 use peermon::wire::client::{
     FRAME_HEADER_LEN, HostTable, Placement, Reply, Request, decode_reply, decode_request, encode_reply, encode_request,
@@ -280,8 +281,7 @@ fn messages() -> Vec<(&'static str, Message)> {
         ("answer", Message::Answer { token: 300, verdict: Verdict::Silent }),
         ("answer-alive", Message::Answer { token: 301, verdict: Verdict::Alive }),
         ("your-version", Message::YourVersion { version: version(4_320) }),
-        ("claimed", Message::Claimed { request: 0x0123_4567, answer: ClaimAnswer::Given(0b0101) }),
-        ("claimed-not-now", Message::Claimed { request: 7, answer: ClaimAnswer::NotNow(3) }),
+        ("wake-up", Message::WakeUp(RequestId { expects_holder: true, waiter: 5, attempt: 7 })),
         ("ask-past", Message::Past(BackfillMessage::Asked([0x83, 0, 0, 0x82, 0x46, 0, 0, 0, 0, 0, 0, 0].into()))),
         ("tell-past", Message::Past(BackfillMessage::Told([0x84, 0x80, 0xf5, 0x80, 0x80].into()))),
     ]

@@ -361,7 +361,7 @@ impl Node {
             }
             // Pongs are handled above; reservations and history are handled outside gossip.
             Message::Pong { .. }
-            | Message::Claimed { .. }
+            | Message::WakeUp(_)
             | Message::DetailedClaims(_)
             | Message::DetailedAnswers(_)
             | Message::JobList(_)

@@ -15,7 +15,7 @@ use super::request::Request;
 use super::set_aside::INITIAL_SET_ASIDE_TIMEOUT;
 use super::{JOB_START_TIMEOUT, RESTART_GRACE_PERIOD, ReservationLedger, UNUSED_GRANT_LIFETIME};
 use crate::model::job::{AnswerDetails, ClaimDetails, WaitReason};
-use crate::model::reservation::{RETRY_SOON_BIT, RequestId, expects_holder};
+use crate::model::reservation::RequestId;
 use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
 
 /// Jobs that reserve nothing else claim the *job slot*, so that they start one at a time. Its grant lasts this long, by
@@ -32,7 +32,7 @@ impl ReservationLedger {
         for (index, allotment) in &self.plan.allotments {
             let entry = &self.queue.entries[*index];
             if allotment.wait_reason.is_none() && !entry.is_notified && self.is_ready_for(now, &entry.request.demand) {
-                waiters_to_wake.extend(RequestId::decode(entry.request.number).map(|id| (entry.request.requester, id)));
+                waiters_to_wake.push((entry.request.requester, entry.request.id));
                 self.queue.entries[*index].is_notified = true;
             }
         }
@@ -50,16 +50,15 @@ impl ReservationLedger {
         self.advance(now);
         let request = &Request::new(requester, claim, details);
 
-        // `claim.request` and `grant.request` are request numbers, like `request.number`.
-        let matches_request = |grant: &&Grant| grant.requester == request.requester && grant.request == claim.request;
-        // A count of zero is a cancellation, which an empty grant acknowledges. A repeated claim gets its grant again,
-        // and a delayed claim of a finished request is refused.
-        let answer = if claim.count == 0 {
+        let number = request.id.encode();
+        let matches_request = |grant: &&Grant| grant.requester == request.requester && grant.request == number;
+        // A repeated claim gets its grant again, and a delayed claim of a finished request is refused.
+        let answer = if claim.is_cancellation() {
             self.cancel(now, request, claim.waits);
-            ClaimAnswer::Given(0)
+            ClaimAnswer::Cancelled
         } else if let Some(grant) = self.grants.iter().find(matches_request) {
             ClaimAnswer::Given(grant.reply_device_mask())
-        } else if self.finished_requests.contains(&claim.request) {
+        } else if self.finished_requests.contains(&number) {
             ClaimAnswer::NotNow(0)
         } else {
             let index = self.queue.enqueue(now, request, claim.waits);
@@ -108,7 +107,7 @@ impl ReservationLedger {
         }
 
         // Tell the waiter to retry soon if the request fits but the ledger is not ready, or if a new sample could make
-        // it fit. Flags go only to structured request numbers.
+        // it fit.
         let possibly_idle_mask = self.measured.possibly_idle_gpu_mask(now);
         let lacks_host_sample = demand.needs_cpus_or_memory() && self.measured.host_sampled_at.is_none();
         let may_fit_after_sample = lacks_host_sample
@@ -120,12 +119,12 @@ impl ReservationLedger {
                     .is_none();
         self.needs_sample |= may_fit_after_sample && (!fits || !self.measured.has_recent_gpu_sample(now));
 
-        let should_retry_soon = (fits || may_fit_after_sample) && RequestId::decode(request.number).is_some();
+        let refusal = if fits || may_fit_after_sample { ClaimAnswer::Settling } else { ClaimAnswer::NotNow };
         let details = AnswerDetails {
             reason: allotment.wait_reason.or(Some(WaitReason::Resources)),
             shortfall: index.and_then(|index| self.shortfall(now, index, &allotment, waiters_ahead)),
         };
-        (ClaimAnswer::NotNow(waiters_ahead as u32 | if should_retry_soon { RETRY_SOON_BIT } else { 0 }), details)
+        (refusal(waiters_ahead as u32), details)
     }
 
     /// The number of earlier waiters that compete with `request`. It gives the queue position that the user sees and
@@ -174,7 +173,7 @@ impl ReservationLedger {
             return None;
         }
 
-        let is_competing_request = |other: &&Request| other.intent.set_aside && other.number != entry.request.number;
+        let is_competing_request = |other: &&Request| other.intent.set_aside && other.id != entry.request.id;
         let competitor_count = waiters_ahead + self.queue.active_requests().filter(is_competing_request).count();
         let is_at_user_limit = allotment.wait_reason == Some(WaitReason::UserLimit);
         let missing_fraction = if is_at_user_limit {
@@ -196,7 +195,7 @@ impl ReservationLedger {
         }
 
         let needs_resources = request.demand.has_gpus() || request.demand.needs_cpus_or_memory();
-        let lifetime = match (needs_resources, expects_holder(request.number)) {
+        let lifetime = match (needs_resources, request.id.expects_holder) {
             (false, _) => JOB_SLOT_LIFETIME,
             (true, false) => UNUSED_GRANT_LIFETIME,
             (true, true) => JOB_START_TIMEOUT,
@@ -204,7 +203,7 @@ impl ReservationLedger {
         let grant = Grant {
             claimant: Some(request.user.clone()),
             expires_at: now.after(lifetime),
-            ..Grant::new(request.requester, request.number, allocation, now)
+            ..Grant::new(request.requester, request.id.encode(), allocation, now)
         };
         let mask = grant.reply_device_mask();
 
@@ -218,10 +217,11 @@ impl ReservationLedger {
     /// With `keeps_position`, the queue entry stays, as when ssh has failed and the waiter will claim again. Until then
     /// the plan skips it, unless the waiter still wants resources set aside.
     fn cancel(&mut self, now: Timestamp, request: &Request, keeps_position: bool) {
+        let number = request.id.encode();
         self.queue.entries.retain_mut(|entry| {
-            let is_cancelled = entry.request.requester == request.requester && entry.request.number == request.number;
+            let is_cancelled = entry.request.requester == request.requester && entry.request.id == request.id;
             // A repeated cancellation changes nothing.
-            if is_cancelled && !self.finished_requests.contains(&request.number) {
+            if is_cancelled && !self.finished_requests.contains(&number) {
                 entry.is_active = request.intent.set_aside;
                 entry.was_granted = false;
                 entry.request.intent = request.intent;
@@ -232,8 +232,8 @@ impl ReservationLedger {
         });
 
         self.end_grants(now, |grant| {
-            grant.requester == request.requester && grant.request == request.number && grant.holder.is_none()
+            grant.requester == request.requester && grant.request == number && grant.holder.is_none()
         });
-        self.mark_request_finished(request.number);
+        self.mark_request_finished(number);
     }
 }

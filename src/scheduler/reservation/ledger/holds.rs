@@ -158,7 +158,7 @@ impl ReservationLedger {
         let demand = &Demand { fitting: demand.fitting & if is_at_limit { own_gpu_mask } else { u32::MAX }, ..*demand };
 
         let may_skip_queue = now.since(self.started_at) < RESTART_GRACE_PERIOD + LATE_HOLDER_PRIORITY_PERIOD
-            || self.queue.entries.iter().any(|entry| entry.was_granted && entry.request.number == hold.request);
+            || self.queue.entries.iter().any(|entry| entry.was_granted && entry.request.id.encode() == hold.request);
         // `free` ignores the waiting requests, and `remaining` is what they leave.
         let available_pool_for = |idle_gpu_mask| {
             let plan = self.make_plan(now, idle_gpu_mask);
@@ -271,7 +271,7 @@ impl ReservationLedger {
 
         // The job has arrived, so its request leaves the queue. Resources may have been kept idle while it waited. That
         // time was not wasted, so it is taken off the host's account of wasted time.
-        let is_fulfilled_entry = |entry: &mut QueueEntry| is_new_holder && entry.request.number == grant.request;
+        let is_fulfilled_entry = |entry: &mut QueueEntry| is_new_holder && entry.request.id.encode() == grant.request;
         for entry in self.queue.entries.extract_if(.., is_fulfilled_entry) {
             if !entry.set_aside_time.is_zero() {
                 self.set_aside_limiter.record_start(self.measured.dominant_share(holdings), entry.set_aside_time);

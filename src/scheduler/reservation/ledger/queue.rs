@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::request::Request;
 use super::usage::UsageAccounts;
+use crate::model::reservation::RequestId;
 use crate::model::{NodeId, Timestamp};
 use crate::scheduler::reservation::waiter::SET_ASIDE_INACTIVITY_TIMEOUT;
 
@@ -55,8 +56,8 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    pub fn position(&self, requester: NodeId, number: u64) -> Option<usize> {
-        self.entries.iter().position(|entry| entry.request.matches_any_attempt(requester, number))
+    pub fn position(&self, requester: NodeId, id: RequestId) -> Option<usize> {
+        self.entries.iter().position(|entry| entry.request.matches_any_attempt(requester, id))
     }
 
     pub fn active_requests(&self) -> impl Iterator<Item = &Request> {
@@ -65,7 +66,7 @@ impl Queue {
 
     /// Refreshes a waiter's entry or, if it `waits`, adds one. Returns its index.
     pub fn enqueue(&mut self, now: Timestamp, request: &Request, waits: bool) -> Option<usize> {
-        if let Some(index) = self.position(request.requester, request.number) {
+        if let Some(index) = self.position(request.requester, request.id) {
             let entry = &mut self.entries[index];
             if entry.request.is_placeholder {
                 entry.eligible_since = now;

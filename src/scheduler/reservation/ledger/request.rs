@@ -1,8 +1,8 @@
 //! A request for resources as this host's ledger sees it.
 
-use crate::model::job::{ClaimDetails, ClaimIntent, INTERACTIVE_HEAD_START_MICROS, JobId};
+use crate::model::job::{ClaimDetails, ClaimIntent, JobId};
 use crate::model::reservation::RequestId;
-use crate::model::{Claim, NodeId};
+use crate::model::{Claim, ClaimOrder, NodeId, SubmissionKey};
 
 /// The bits of a claim's mask that stand for GPUs: all 16 below the job slot's bit.
 pub(super) const ALL_GPUS_MASK: u32 = Claim::JOB_SLOT - 1;
@@ -44,7 +44,7 @@ impl Demand {
 #[derive(Clone, Debug)]
 pub(super) struct Request {
     pub requester: NodeId,
-    pub number: u64,
+    pub id: RequestId,
     /// The unit of fair sharing and of limits.
     pub user: String,
     pub demand: Demand,
@@ -57,8 +57,8 @@ pub(super) struct Request {
     pub date_unix_seconds: u64,
     pub is_interactive: bool,
     /// For a request for several hosts: the key that orders such requests in the same way on every host. It holds the
-    /// time at which the request was first allowed to send claims, the time of its submission, and its id.
-    pub multi_host_rank: Option<(u64, u64, JobId)>,
+    /// time at which the request was first allowed to send claims, the key of its submission, and its job's id.
+    pub multi_host_rank: Option<(u64, SubmissionKey, JobId)>,
     /// The number of further requests that wait behind this one on its submitting host, and send no claims yet.
     pub followers: u32,
 }
@@ -79,35 +79,32 @@ impl Request {
             demand.count = 0;
         }
 
-        let rank = (details.turn_unix_seconds, details.submitted_unix_micros, details.job);
-        // An interactive request arrives backdated by a *head start*. The queue orders it by `is_interactive` and its
-        // true time.
-        let head_start = if details.is_interactive() { INTERACTIVE_HEAD_START_MICROS } else { 0 };
-        let submitted_unix_micros = details.submitted_unix_micros.saturating_add(head_start);
-        let date_unix_seconds =
-            if details.states_date() { details.turn_unix_seconds } else { submitted_unix_micros / 1_000_000 };
+        let submission = details.submission();
+        let (date_unix_seconds, rank) = match details.order {
+            ClaimOrder::SingleHost { date_unix_seconds } => (date_unix_seconds, None),
+            ClaimOrder::MultiHost { first_turn_unix_seconds } | ClaimOrder::Interactive { first_turn_unix_seconds } => {
+                (submission.unix_micros / 1_000_000, Some((first_turn_unix_seconds, submission.into(), details.job)))
+            }
+        };
 
         Self {
             requester,
-            number: claim.request,
+            id: claim.request,
             user: details.user.clone(),
             demand,
             is_placeholder: claim.fitting == 0,
             intent: details.intent,
             time_limit_seconds: details.time_limit_seconds,
-            submitted_unix_micros,
+            submitted_unix_micros: submission.unix_micros,
             date_unix_seconds,
-            is_interactive: details.is_interactive(),
-            multi_host_rank: (details.hosts > 1).then_some(rank),
+            is_interactive: submission.is_interactive,
+            multi_host_rank: if details.hosts > 1 { rank } else { None },
             followers: details.followers,
         }
     }
 
-    /// Whether `number` belongs to this request. Request numbers contain an attempt counter, which increases with each
-    /// cancellation and is ignored here.
-    pub fn matches_any_attempt(&self, requester: NodeId, number: u64) -> bool {
-        let without_attempt_number =
-            |number| RequestId::decode(number).map_or(number, |id| RequestId { attempt: 0, ..id }.encode());
-        self.requester == requester && without_attempt_number(self.number) == without_attempt_number(number)
+    /// Whether `id` belongs to this request. Its attempt counter, which increases with each cancellation, is ignored.
+    pub fn matches_any_attempt(&self, requester: NodeId, id: RequestId) -> bool {
+        self.requester == requester && RequestId { attempt: id.attempt, ..self.id } == id
     }
 }

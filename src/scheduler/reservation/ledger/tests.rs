@@ -5,15 +5,15 @@ mod life_cycle;
 mod restoring;
 mod setting_aside;
 
-use ClaimAnswer::{Given, NotNow};
+use ClaimAnswer::{Cancelled, Given, NotNow, Settling};
 use proptest::prelude::*;
 
 use super::*;
 use crate::model::job::{
     AnswerDetails, ClaimDetails, ClaimIntent, HostedJob, JobId, Resources, WaitReason, default_hosted_job,
 };
-use crate::model::reservation::{HoldReservationAnswer, HoldReservationRequest, RETRY_SOON_BIT};
-use crate::model::{Claim, ClaimAnswer, NodeId};
+use crate::model::reservation::{HoldReservationAnswer, HoldReservationRequest};
+use crate::model::{Claim, ClaimAnswer, ClaimOrder, NodeId};
 
 const HOUR: Duration = Duration::from_hours(1);
 const LOGIN_HOST: NodeId = NodeId::from_u64(1);
@@ -26,7 +26,7 @@ fn at_seconds(seconds: u64) -> Timestamp {
 
 /// A claim that announces no holder.
 fn claim(waiter: u32, count: u8) -> Claim {
-    let request = RequestId { expects_holder: false, ..request_id(waiter) }.encode();
+    let request = RequestId { expects_holder: false, ..request_id(waiter) };
     Claim { request, fitting: 0xffff, count, waits: false }
 }
 
@@ -39,7 +39,7 @@ fn request_id(waiter: u32) -> RequestId {
 }
 
 fn job_claim(waiter: u32) -> Claim {
-    Claim { request: request_id(waiter).encode(), ..queued_claim(waiter, 1) }
+    Claim { request: request_id(waiter), ..queued_claim(waiter, 1) }
 }
 
 /// A long-running host with four GPUs.
@@ -105,7 +105,7 @@ fn job(user: &str, number: u32, gpus: u8) -> TestJob {
         hosts: 1,
         time_limit_seconds: None,
         submitted_unix_micros: number.into(),
-        turn_unix_seconds: number.into(),
+        order: ClaimOrder::SingleHost { date_unix_seconds: number.into() },
         followers: 0,
         intent: ClaimIntent::default(),
         gpu_share_mib: 0,
@@ -117,6 +117,15 @@ impl TestJob {
     fn with(mut self, change: impl FnOnce(&mut ClaimDetails)) -> Self {
         change(&mut self.details);
         self
+    }
+
+    /// Makes it a job for two hosts that had its first turn at its date.
+    fn on_two_hosts(self) -> Self {
+        let ClaimOrder::SingleHost { date_unix_seconds } = self.details.order else { panic!("the job has no date") };
+        self.with(|details| {
+            details.hosts = 2;
+            details.order = ClaimOrder::MultiHost { first_turn_unix_seconds: date_unix_seconds };
+        })
     }
 
     fn setting_aside(self) -> Self {
@@ -147,7 +156,7 @@ impl TestJob {
         active_gpu_mask: u32,
         age_seconds: u32,
     ) -> HoldReservationAnswer {
-        let (request, acceptable_gpus) = (self.claim.request, self.claim.fitting & !Claim::JOB_SLOT);
+        let (request, acceptable_gpus) = (self.claim.request.encode(), self.claim.fitting & !Claim::JOB_SLOT);
         let count = if acceptable_gpus == 0 { 0 } else { self.claim.count };
         let hold = HoldReservationRequest {
             host: NodeId::from_u64(0),
@@ -175,7 +184,7 @@ impl TestJob {
     }
 
     fn end(&self, ledger: &mut ReservationLedger, second: u64) {
-        ledger.release_reservation(at_seconds(second), self.claim.request, 1000);
+        ledger.release_reservation(at_seconds(second), self.claim.request.encode(), 1000);
     }
 }
 
@@ -204,7 +213,7 @@ fn unused_gpu_grant_stays_exclusive_for_30_seconds() {
     assert_eq!(ledger.submit_claim(0, 2, claim(2, 1)), NotNow(0));
     assert_eq!(ledger.submit_claim(1, 1, claim(1, 1)), Given(0b0100));
     assert_eq!(ledger.submit_claim(1, 3, claim(1, 1)), NotNow(0));
-    assert_eq!(ledger.submit_claim(2, 1, claim(1, 1).cancellation()), Given(0));
+    assert_eq!(ledger.submit_claim(2, 1, claim(1, 1).cancellation()), Cancelled);
     assert_eq!(ledger.submit_claim(2, 2, claim(2, 1)), Given(0b0100));
     assert_eq!(ledger.submit_claim(31, 3, claim(3, 1)), NotNow(0));
     assert_eq!(ledger.submit_claim(32, 3, claim(3, 1)), Given(0b0100));
@@ -265,7 +274,7 @@ fn reservation_lasts_until_its_owning_process_dies() {
     assert_eq!(ledger.submit_claim(110, 2, job_claim(2)), NotNow(0), "a password prompt");
     assert_eq!(ledger.attach_holder(110, 1, 0), held(1));
     ledger.submit_claim(111, 1, job_claim(1).cancellation());
-    ledger.release_reservation(at_seconds(111), job_claim(1).request, 1001);
+    ledger.release_reservation(at_seconds(111), job_claim(1).request.encode(), 1001);
     ledger.end_dead_reservations(at_seconds(9_000), |_| true);
     assert_eq!(ledger.submit_claim(9_000, 2, job_claim(2)), NotNow(0));
     ledger.end_dead_reservations(at_seconds(9_001), |_| false);
@@ -288,7 +297,7 @@ fn job_with_expired_grant_gets_another_gpu_if_free() {
 fn no_gpu_is_granted_during_restart_grace_period() {
     let mut ledger = ReservationLedger::new(at_seconds(0));
     ledger.record_gpu_sample(at_seconds(0), (0b11, 0b11));
-    assert_eq!(ledger.submit_claim(0, 1, job_claim(2)), NotNow(RETRY_SOON_BIT));
+    assert_eq!(ledger.submit_claim(0, 1, job_claim(2)), Settling(0));
     assert_eq!(ledger.attach_holder(1, 3, 0), HoldReservationAnswer::NotReady);
     assert_eq!(ledger.attach_holder(4, 1, 0b01), held(0b01));
     assert_eq!(ledger.submit_claim(5, 1, job_claim(2)), Given(0b10));
@@ -298,7 +307,7 @@ fn no_gpu_is_granted_during_restart_grace_period() {
 fn gpu_is_granted_only_with_a_recent_sample() {
     let mut ledger = ledger_with_free_gpus(0b11);
     let TestJob { claim, details, .. } = job("ada", 1, 1);
-    assert_eq!(ledger.answer_claim(at_seconds(6), LOGIN_HOST, claim, &details).0, NotNow(RETRY_SOON_BIT));
+    assert_eq!(ledger.answer_claim(at_seconds(6), LOGIN_HOST, claim, &details).0, Settling(0));
     assert!(ledger.take_gpu_sample_request());
     ledger.measured.idle_gpu_mask = 0b10;
     assert_eq!(ledger.submit_claim(6, 1, job_claim(1)), Given(0b10));
@@ -351,7 +360,7 @@ fn used_grants_do_not_throttle_the_requester() {
         let second = u64::from(waiter) * 30;
         assert_eq!(ledger.submit_claim(second, 1, job_claim(waiter)), Given(1));
         ledger.attach_holder(second + 20, waiter, 0);
-        ledger.release_reservation(at_seconds(second + 30), job_claim(waiter).request, 1000);
+        ledger.release_reservation(at_seconds(second + 30), job_claim(waiter).request.encode(), 1000);
     }
     assert!(!ledger.credits.is_exhausted(at_seconds(9_000), "user1"));
 }
@@ -420,9 +429,14 @@ proptest! {
     fn gpu_is_never_granted_to_two_requests(steps in proptest::collection::vec((0..3_u64, 0..8_u32, action()), 1..60)) {
         let (mut ledger, mut now) = (ledger_with_free_gpus(0b1111), 0);
         let mut grants: Vec<ExpectedGrant> = Vec::new();
+        let mut attempts = [0; 8];
         for (delay, waiter, action) in steps {
-            // Half of the request numbers are unstructured, so that they can be used again after they have finished.
-            let request = if waiter % 2 == 0 { claim(waiter, 1).request } else { waiter.into() };
+            let id = RequestId { attempt: attempts[waiter as usize], ..claim(waiter, 1).request };
+            let request = id.encode();
+            // Half of the waiters go on to their next attempt. The others repeat a finished one, like a delayed datagram.
+            if waiter % 2 == 1 && matches!(action, LedgerAction::Claim { count: 0, .. } | LedgerAction::Release) {
+                attempts[waiter as usize] += 1;
+            }
             now += delay;
             grants.retain(|grant| grant.expiry_second > now);
             if let LedgerAction::Sample { free_gpus } = action {
@@ -432,7 +446,7 @@ proptest! {
             let available = grants.iter().fold(ledger.measured.idle_gpu_mask, |free, grant| free & !grant.devices);
             match action {
                 LedgerAction::Claim { requester, count, waits } => {
-                    let claim = Claim { request, waits, ..claim(waiter, count) };
+                    let claim = Claim { request: id, waits, ..claim(waiter, count) };
                     let answer = ledger.submit_claim(now, requester, claim);
                     let is_own = |grant: &ExpectedGrant| (grant.requester, grant.request) == (requester, request);
                     if count == 0 {

@@ -1,5 +1,6 @@
 use super::*;
-use crate::model::job::{INTERACTIVE_HEAD_START_MICROS, Resources};
+use crate::model::Submission;
+use crate::model::job::Resources;
 
 const ADA: u32 = 1_000;
 
@@ -29,7 +30,7 @@ fn job(number: u64, shape: u64) -> JobRequest {
 
 /// Process N registers job N, which was submitted as the Nth.
 fn report(queue: &mut LocalQueue, number: u32, reason: Option<WaitReason>, is_avoiding_hosts: bool) -> QueuePosition {
-    let status = WaitStatus { submitted_unix_micros: number.into(), reason, is_avoiding_hosts };
+    let status = WaitStatus { submitted: SubmissionKey(number.into()), reason, is_avoiding_hosts };
     queue.report_waiting(at(0), process(number), job(number.into(), 0), status).unwrap()
 }
 
@@ -120,14 +121,17 @@ fn starting_a_detached_job_activates_next_request() {
 
 /// Reports `job` in second `now`, as submitted at `submitted`. Its id is that of its process.
 fn report_at(queue: &mut LocalQueue, now: u64, job: &JobRequest, submitted: u64, reason: Option<WaitReason>) {
-    let status = WaitStatus { submitted_unix_micros: submitted, reason, is_avoiding_hosts: false };
+    let status = WaitStatus { submitted: SubmissionKey(submitted), reason, is_avoiding_hosts: false };
     queue.report_waiting(at(now), process(job.id.as_u64() as u32), job.clone(), status).unwrap();
 }
 
-/// The second that the job's claims state in `turn_unix_seconds`.
+/// The second that the job's claims state as their date or first turn.
 fn stated_second(queue: &LocalQueue, job: &JobRequest) -> u64 {
     let details = queue.claim_details(at(99), ADA, String::new(), job, ClaimIntent::default());
-    details.turn_unix_seconds - at(0).unix_micros / MICROS_PER_SECOND
+    let (ClaimOrder::SingleHost { date_unix_seconds: second }
+    | ClaimOrder::MultiHost { first_turn_unix_seconds: second }
+    | ClaimOrder::Interactive { first_turn_unix_seconds: second }) = details.order;
+    second - at(0).unix_micros / MICROS_PER_SECOND
 }
 
 /// Job N was submitted in second N, and all were registered in second 10.
@@ -186,14 +190,18 @@ fn plain_login_dates_no_job() {
     assert_eq!(stated_second(&queue, &jobs[1]), 2);
 }
 
+fn interactive_at(second: u64) -> u64 {
+    SubmissionKey::from(Submission { unix_micros: at(second).unix_micros, is_interactive: true }).0
+}
+
 #[test]
 fn other_claims_state_their_first_turn() {
     let first = job(1, 0);
     let shell = job(2, 0);
     let ranks = JobRequest { hosts: 2, ..job(3, 1) };
     let mut queue = queue_of(std::slice::from_ref(&ranks));
-    report_at(&mut queue, 10, &first, at(1).unix_micros - INTERACTIVE_HEAD_START_MICROS, None);
-    report_at(&mut queue, 10, &shell, at(2).unix_micros - INTERACTIVE_HEAD_START_MICROS, None);
+    report_at(&mut queue, 10, &first, interactive_at(1), None);
+    report_at(&mut queue, 10, &shell, interactive_at(2), None);
 
     report_at(&mut queue, 20, &first, 0, Some(WaitReason::Starting));
     assert_eq!([shell, ranks].map(|job| stated_second(&queue, &job)), [10, 10]);
@@ -245,7 +253,7 @@ fn per_user_queue_limit_rejects_only_new_jobs() {
     queue.enqueue(at(0), process(1), (1..limit).map(|number| job(number, 0)).collect()).unwrap();
     assert_eq!(queue.enqueue(at(0), process(1), vec![job(limit, 0), job(limit + 1, 0)]), Err(QueueFull));
     assert_eq!(queue.enqueue(at(0), process(2), vec![job(1, 0), job(limit, 0)]), Ok(()));
-    let status = WaitStatus { submitted_unix_micros: 0, reason: None, is_avoiding_hosts: false };
+    let status = WaitStatus { submitted: SubmissionKey(0), reason: None, is_avoiding_hosts: false };
     assert_eq!(queue.report_waiting(at(0), process(3), job(limit + 1, 0), status), Err(QueueFull));
     assert_eq!(queue.waiting_jobs(at(0).now).count(), WAITING_JOBS_PER_USER_MAX);
     assert_eq!(queue.enqueue(at(0), QueueClient { uid: 0, ..process(4) }, vec![job(1, 0)]), Ok(()));

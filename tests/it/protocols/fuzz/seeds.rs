@@ -7,11 +7,12 @@ use std::net::Ipv6Addr;
 use peermon::cluster::gossip::Identity;
 use peermon::cluster::session::DecryptedDatagram;
 use peermon::facts::HostFacts;
+use peermon::model::reservation::RequestId;
 use peermon::model::{
-    Age, Aged, BackfillMessage, BlockedOperation, Body, ChainLink, Checkup, ClaimAnswer, ConfiguredProperties,
-    DaemonStatus, Departure, Destination, FileInUse, HostMetadata, HostName, HostState, HostView, Inquiry,
-    IntervalInUse, KnownVersion, Message, OptionalFacts, OriginProof, PeerFinding, Reachability, Record, RejectCount,
-    Report, SeedFinding, SeedState, SessionId, StateCounts, Suspicion, UnknownRecord, Urgency, Verdict, Version,
+    Age, Aged, BackfillMessage, BlockedOperation, Body, ChainLink, Checkup, ConfiguredProperties, DaemonStatus,
+    Departure, Destination, FileInUse, HostMetadata, HostName, HostState, HostView, Inquiry, IntervalInUse,
+    KnownVersion, Message, OptionalFacts, OriginProof, PeerFinding, Reachability, Record, RejectCount, Report,
+    SeedFinding, SeedState, SessionId, StateCounts, Suspicion, UnknownRecord, Urgency, Verdict, Version,
 };
 use peermon::wire::client::{FRAME_HEADER_LEN, HostTable, Placement, Reply, Request, encode_reply, encode_request};
 use peermon::wire::datagram;
@@ -236,7 +237,7 @@ fn messages() -> Vec<(&'static str, Message)> {
         ),
         ("answer", Message::Answer { token: 3, verdict: Verdict::Silent }),
         ("your_version", Message::YourVersion { version: Version { incarnation: 77, sequence: 1 } }),
-        ("claimed", Message::Claimed { request: 7, answer: ClaimAnswer::Given(1) }),
+        ("wake_up", Message::WakeUp(RequestId { expects_holder: true, waiter: 5, attempt: 7 })),
         ("past", Message::Past(BackfillMessage::Asked([0x80].into()))),
     ]
 }

@@ -92,7 +92,7 @@ fn amounts_used_by_other_work_prevent_setting_aside() {
 #[test]
 fn cpus_are_not_granted_before_first_host_sample() {
     let mut ledger = ReservationLedger::new(Timestamp::ZERO);
-    assert_eq!(cpu_job("ada", 1, 1).ask(&mut ledger, 0).0, NotNow(RETRY_SOON_BIT));
+    assert_eq!(cpu_job("ada", 1, 1).ask(&mut ledger, 0).0, Settling(0));
     ledger.record_host_sample(at_seconds(0), IDLE_HOST);
     assert_eq!(ledger.take_waiters_to_wake(at_seconds(0)), [(LOGIN_HOST, request_id(1))]);
 }

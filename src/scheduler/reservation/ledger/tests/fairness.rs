@@ -21,12 +21,18 @@ fn requests_of_one_user_are_served_oldest_first() {
     assert!(!newer.start(&mut ledger, 3) && older.start(&mut ledger, 3));
 }
 
-/// A job that was submitted in second `submitted`, and states `turn` in `turn_unix_seconds`.
-fn dated(user: &str, submitted: u32, turn: u64) -> TestJob {
+/// A job that was submitted in second `submitted`, and is dated second `date`.
+fn dated(user: &str, submitted: u32, date: u64) -> TestJob {
     job(user, submitted, 1).with(|details| {
         details.submitted_unix_micros = (1_800_000_000 + u64::from(submitted)) * 1_000_000;
-        details.turn_unix_seconds = 1_800_000_000 + turn;
+        details.order = ClaimOrder::SingleHost { date_unix_seconds: 1_800_000_000 + date };
     })
+}
+
+/// An interactive request that was submitted and had its first turn in `second`.
+fn shell(user: &str, second: u32) -> TestJob {
+    let first_turn_unix_seconds = 1_800_000_000 + u64::from(second);
+    dated(user, second, 0).with(|details| details.order = ClaimOrder::Interactive { first_turn_unix_seconds })
 }
 
 /// Queues the jobs in reverse at a host on which only Ada has a share.
@@ -50,14 +56,12 @@ fn dates_keep_each_users_order() {
 
 #[test]
 fn interactive_request_takes_its_users_date() {
-    let shell = dated("bob", 50, 50)
-        .with(|details| details.submitted_unix_micros -= crate::model::job::INTERACTIVE_HEAD_START_MICROS);
-    assert_served_in_order(&[dated("cat", 20, 20), shell, dated("bob", 10, 30), dated("dan", 40, 40)]);
+    assert_served_in_order(&[dated("cat", 20, 20), shell("bob", 50), dated("bob", 10, 30), dated("dan", 40, 40)]);
 }
 
 #[test]
 fn dates_keep_multi_host_order() {
-    let ranks = |user, submitted, turn| dated(user, submitted, turn).with(|details| details.hosts = 2);
+    let ranks = |user, submitted, turn| dated(user, submitted, turn).on_two_hosts();
     // Bob's single job dates his ranks at 60, but they had their turn before Cat's, which are dated by submission.
     let jobs = [ranks("bob", 11, 11), ranks("cat", 20, 50), dated("dan", 30, 30), dated("bob", 10, 60)];
     assert_served_in_order(&jobs);
@@ -161,16 +165,8 @@ fn throttled_user_waits_for_own_earlier_jobs() {
 
 #[test]
 fn interactive_request_overtakes_only_its_user() {
-    let submitted_at = |user, second: u32, head_start: u64| {
-        job(user, second, 1).with(|details| {
-            details.turn_unix_seconds = 1_800_000_000 + u64::from(second);
-            details.submitted_unix_micros = details.turn_unix_seconds * 1_000_000 - head_start;
-        })
-    };
-    let shell = |user, second| submitted_at(user, second, crate::model::job::INTERACTIVE_HEAD_START_MICROS);
     // Bob and Cat have equal shares, and Ada has a larger one.
-    let jobs =
-        [submitted_at("bob", 11, 0), shell("cat", 13), shell("cat", 14), submitted_at("cat", 12, 0), shell("ada", 10)];
+    let jobs = [dated("bob", 11, 11), shell("cat", 13), shell("cat", 14), dated("cat", 12, 12), shell("ada", 10)];
     let mut ledger = full_ledger();
     assert!(jobs.iter().rev().all(|job| !job.start(&mut ledger, 1)));
     assert_eq!(jobs.map(|job| job.ask(&mut ledger, 2).0), [0, 1, 2, 3, 4].map(NotNow));

@@ -54,7 +54,7 @@ fn gpu_that_cannot_be_divided_is_granted_whole() {
     let mut ledger = ledger_with_free_gpus(0b0001);
     let first = share("ada", 0, 8);
     assert_eq!([start(&first, &mut ledger, 0), start(&share("ada", 1, 8), &mut ledger, 0)], [1, 0]);
-    assert_eq!((ledger.gpu_memory_limit_mib(first.claim.request), ledger.shared_gpus()), (0, 0));
+    assert_eq!((ledger.gpu_memory_limit_mib(first.claim.request.encode()), ledger.shared_gpus()), (0, 0));
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn shares_are_scaled_to_what_the_card_offers() {
         ledger.set_shareable_gpus(vec![ShareableGpu { free_mib: 45_500 - number * 7_583, ..l40s }]);
         ledger.record_gpu_sample(at_seconds(0), (1, u32::from(number == 0)));
         let job = share("ada", number, 8);
-        assert_eq!((start(&job, &mut ledger, 0), ledger.gpu_memory_limit_mib(job.claim.request)), (1, 7_583));
+        assert_eq!((start(&job, &mut ledger, 0), ledger.gpu_memory_limit_mib(job.claim.request.encode())), (1, 7_583));
     }
     assert_eq!(left_gib(&ledger), Some(0));
 }

@@ -71,7 +71,7 @@ fn cancellation_can_keep_the_position() {
         ledger.submit_claim(0, 1, job_claim(11));
         ledger.submit_claim(0, 1, Claim { waits: keeps_position, ..job_claim(10).cancellation() });
 
-        let next_attempt = Claim { request: RequestId { attempt: 1, ..request_id(10) }.encode(), ..job_claim(10) };
+        let next_attempt = Claim { request: RequestId { attempt: 1, ..request_id(10) }, ..job_claim(10) };
         assert_eq!(ledger.submit_claim(0, 1, next_attempt), NotNow(requests_ahead));
     }
 }

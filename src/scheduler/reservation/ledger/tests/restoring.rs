@@ -7,7 +7,7 @@ use super::*;
 fn cpu_and_memory_reservations_are_restored_after_restart() {
     let mut ledger = ReservationLedger::new(at_seconds(0));
     ledger.record_host_sample(at_seconds(0), HostSample { load: 3.0, ..IDLE_HOST });
-    assert_eq!(cpu_job("bob", 2, 1).ask(&mut ledger, 0).0, NotNow(RETRY_SOON_BIT));
+    assert_eq!(cpu_job("bob", 2, 1).ask(&mut ledger, 0).0, Settling(0));
     let running = cpu_job("ada", 1, 3).with(|details| details.memory_mib = 1_000);
     assert_eq!(running.hold(&mut ledger, 1, Claim::JOB_SLOT, 600), held(0));
     assert_eq!(ledger.reserved_resources(), Resources { gpus: 0, cpus: 3, memory_mib: 1_000, gpu_share_mib: 0 });

@@ -1,7 +1,7 @@
 use super::*;
 
 fn two_host_probe(user: &str, number: u32) -> TestJob {
-    job(user, number, 1).with(|details| (details.hosts, details.intent.is_probe) = (2, true))
+    job(user, number, 1).on_two_hosts().with(|details| details.intent.is_probe = true)
 }
 
 /// Ada's job 0 holds one GPU, and the others are free.
@@ -155,7 +155,7 @@ fn dry_run_claim_blocks_gpu_for_five_seconds() {
 #[test]
 fn gpu_stays_set_aside_for_waiting_multi_host_job() {
     let mut ledger = ledger_with_free_gpus(1);
-    let two_host_job = job("bob", 1, 1).with(|details| details.hosts = 2);
+    let two_host_job = job("bob", 1, 1).on_two_hosts();
     assert_eq!(two_host_job.ask(&mut ledger, 0).0, Given(1));
     let claim = Claim { waits: true, ..two_host_job.claim.cancellation() };
     TestJob { claim, ..two_host_probe("bob", 1).setting_aside() }.ask(&mut ledger, 0);
