@@ -33,12 +33,6 @@ pub enum Urgency {
 }
 
 /// Asks the receiver to probe a host that does not answer the sender, as in SWIM.
-///
-/// Two special forms have other meanings:
-///
-/// - If `suspect` is the sender itself, the sender only wants to be pinged.
-/// - Otherwise, a `silence` of zero reports a broken link. The sender hears both hosts, but `suspect` does not hear the
-///   receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Inquiry {
     /// Returned in the verdict.
@@ -46,7 +40,7 @@ pub struct Inquiry {
     /// The host to probe. The receiver takes the address from its own table.
     pub suspect: NodeId,
     /// The time since the sender began to ping the suspect. Only contact within that time shows that the suspect is
-    /// alive.
+    /// alive. It must not be zero, which on the wire marks a [`Message::RequestPing`].
     pub silence: Age,
 }
 
@@ -134,6 +128,16 @@ pub enum Message {
     },
     /// A request for an indirect probe.
     Inquire(Inquiry),
+    /// Asks the receiver to ping a host.
+    ///
+    /// The sender names itself to test whether pings reach it. It names another host to report a broken link: the
+    /// sender hears both hosts, but `target` does not hear the receiver.
+    RequestPing {
+        /// The token of the pings, if the sender names itself.
+        token: u32,
+        /// The host to ping.
+        target: NodeId,
+    },
     /// The reply to [`Message::Inquire`].
     Answer {
         /// The token of the inquiry.
@@ -200,6 +204,7 @@ impl Message {
             | Self::Ping { .. }
             | Self::Pong { .. }
             | Self::Inquire(_)
+            | Self::RequestPing { .. }
             | Self::Answer { .. }
             | Self::YourVersion { .. }
             | Self::DetailedClaims(_)
@@ -225,6 +230,7 @@ impl Message {
             | Self::Ping { .. }
             | Self::Pong { .. }
             | Self::Inquire(_)
+            | Self::RequestPing { .. }
             | Self::Answer { .. }
             | Self::YourVersion { .. }
             | Self::DetailedClaims(_)
@@ -268,6 +274,7 @@ impl Message {
             | Self::Heartbeat
             | Self::Ping { .. }
             | Self::Inquire(_)
+            | Self::RequestPing { .. }
             | Self::YourVersion { .. }
             | Self::DetailedClaims(_)
             | Self::JobList(JobListMessage::Request(_))

@@ -471,6 +471,7 @@ fn message_kind_name(message: &Message) -> &'static str {
         Message::Ping { .. } => "ping",
         Message::Pong { .. } => "pong",
         Message::Inquire(_) => "inquire",
+        Message::RequestPing { .. } => "request ping",
         Message::Answer { .. } => "answer",
         Message::YourVersion { .. } => "your version",
         Message::WakeUp(_) => "wake-up",

@@ -23,8 +23,8 @@ use crate::cluster::gossip::NodeInput;
 use crate::cluster::session::{DecryptedDatagram, Keyring, Session};
 use crate::facts::{HostFacts, Load};
 use crate::model::{
-    Age, Aged, Destination, Endpoint, HostMetadata, Member, Message, NodeId, Record, Report, Sender, SessionId,
-    Timestamp, Urgency, Verdict, Version,
+    Age, Aged, Destination, Endpoint, HostMetadata, Inquiry, Member, Message, NodeId, Record, Report, Sender,
+    SessionId, Timestamp, Urgency, Verdict, Version,
 };
 
 use super::fleet::{Fleet, PORT, address_of};
@@ -397,8 +397,8 @@ impl TrafficGenerator {
                 }
             }
             Message::Ping { token } => self.send(world, to, &Message::Pong { token }),
-            Message::Inquire(inquiry) => {
-                let reply = Message::Answer { token: inquiry.token, verdict: Verdict::Alive };
+            Message::Inquire(Inquiry { token, .. }) | Message::RequestPing { token, .. } => {
+                let reply = Message::Answer { token, verdict: Verdict::Alive };
                 self.send(world, to, &reply);
             }
             Message::Look { known } => {

@@ -109,11 +109,8 @@ pub fn encode(message: &Message, max: usize) -> Vec<Vec<u8>> {
         Message::Heartbeat => encode_as_single_datagram(0, kind::HEARTBEAT_CODE, |_| {}),
         Message::Ping { token } => encode_as_single_datagram(1, kind::PING_CODE, |out| out.uint(*token)),
         Message::Pong { token } => encode_as_single_datagram(1, kind::PONG_CODE, |out| out.uint(*token)),
-        Message::Inquire(inquiry) => encode_as_single_datagram(3, kind::INDIRECT_PROBE_REQUEST_CODE, |out| {
-            out.uint(inquiry.token);
-            out.id(inquiry.suspect);
-            out.uint(inquiry.silence.as_hundredths());
-        }),
+        Message::Inquire(Inquiry { token, suspect, silence }) => encode_probe_request(*token, *suspect, *silence),
+        Message::RequestPing { token, target } => encode_probe_request(*token, *target, Age::default()),
         Message::Answer { token, verdict: probe_result } => {
             encode_as_single_datagram(2, kind::INDIRECT_PROBE_RESULT_CODE, |out| {
                 out.uint(*token);
@@ -178,11 +175,7 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
         (kind::HEARTBEAT_CODE, 0) => Message::Heartbeat,
         (kind::PING_CODE, 1) => Message::Ping { token: reader.uint()? },
         (kind::PONG_CODE, 1) => Message::Pong { token: reader.uint()? },
-        (kind::INDIRECT_PROBE_REQUEST_CODE, 3) => {
-            let token = reader.uint()?;
-            let suspect = reader.id()?;
-            Message::Inquire(Inquiry { token, suspect, silence: Age::from_hundredths(reader.uint()?) })
-        }
+        (kind::INDIRECT_PROBE_REQUEST_CODE, 3) => read_probe_request(reader)?,
         (kind::INDIRECT_PROBE_RESULT_CODE, 2) => {
             Message::Answer { token: reader.uint()?, verdict: read_probe_result(reader)? }
         }
@@ -242,6 +235,24 @@ fn start_message(fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> W
 
 fn encode_as_single_datagram(fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Vec<Vec<u8>> {
     vec![start_message(fields, kind, write).into_bytes()]
+}
+
+fn encode_probe_request(token: u32, host: NodeId, silence: Age) -> Vec<Vec<u8>> {
+    encode_as_single_datagram(3, kind::INDIRECT_PROBE_REQUEST_CODE, |out| {
+        out.uint(token);
+        out.id(host);
+        out.uint(silence.as_hundredths());
+    })
+}
+
+/// A request for a ping has the form of an inquiry with a silence of zero.
+fn read_probe_request(reader: &mut Reader<'_>) -> Result<Message, CborError> {
+    let token = reader.uint()?;
+    let host = reader.id()?;
+    Ok(match reader.uint()? {
+        0 => Message::RequestPing { token, target: host },
+        hundredths => Message::Inquire(Inquiry { token, suspect: host, silence: Age::from_hundredths(hundredths) }),
+    })
 }
 
 /// Writes `head` and a list of `items`, split over as many messages as necessary.

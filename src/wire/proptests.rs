@@ -130,6 +130,7 @@ fn memory_usage(message: &Message) -> usize {
             | Message::Ping { .. }
             | Message::Pong { .. }
             | Message::Inquire(_)
+            | Message::RequestPing { .. }
             | Message::Answer { .. }
             | Message::YourVersion { .. }
             | Message::WakeUp(_)

@@ -292,6 +292,11 @@ fn range_requests() -> impl Strategy<Value = Message> {
     })
 }
 
+fn inquiries() -> impl Strategy<Value = Inquiry> {
+    let silences = arbitrary_u32().prop_map(|hundredths| Age::from_hundredths(hundredths.max(1)));
+    (arbitrary_u32(), ids(), silences).prop_map(|(token, suspect, silence)| Inquiry { token, suspect, silence })
+}
+
 fn request_ids() -> impl Strategy<Value = RequestId> {
     let fields = (any::<bool>(), arbitrary_u32(), 0..4_096u16);
     fields.prop_map(|(expects_holder, waiter, attempt)| RequestId { expects_holder, waiter, attempt })
@@ -320,11 +325,8 @@ pub fn messages() -> impl Strategy<Value = Message> {
         Just(Message::Heartbeat),
         arbitrary_u32().prop_map(|token| Message::Ping { token }),
         arbitrary_u32().prop_map(|token| Message::Pong { token }),
-        (arbitrary_u32(), ids(), arbitrary_age()).prop_map(|(token, suspect, silence)| Message::Inquire(Inquiry {
-            token,
-            suspect,
-            silence
-        })),
+        inquiries().prop_map(Message::Inquire),
+        (arbitrary_u32(), ids()).prop_map(|(token, target)| Message::RequestPing { token, target }),
         (arbitrary_u32(), probe_result)
             .prop_map(|(token, probe_result)| Message::Answer { token, verdict: probe_result }),
         versions().prop_map(|version| Message::YourVersion { version }),

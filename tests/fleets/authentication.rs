@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use peermon::cluster::auth::{HASH_CHAIN_LENGTH, SessionKeys, report_mac, sign_metadata};
 use peermon::facts::Load;
-use peermon::model::{
-    Age, Aged, Departure, HashLink, HostMetadata, Inquiry, Message, OriginProof, Record, Report, Version,
-};
+use peermon::model::{Age, Aged, Departure, HashLink, HostMetadata, Message, OriginProof, Record, Report, Version};
 use peermon::sim::Fleet;
 
 use super::{POLL_INTERVAL, converged_fleet, seconds};
@@ -213,10 +211,10 @@ fn replayed_suspicion_has_no_effect() {
 fn available_time_after_kill(seed: u64, hosts: usize, interval: f64, delay: f64) -> Duration {
     let mut fleet = converged_fleet(seed, hosts, interval, 0);
     let id = fleet.id(VICTIM);
-    let silence_inquiry = |id| Message::Inquire(Inquiry { token: 1, suspect: id, silence: Age::default() });
+    let ping_request = |target| Message::RequestPing { token: 1, target };
     // Tell all hosts that the attacker cannot hear the victim.
     for _ in 0..10 {
-        fleet.broadcast_raw(ATTACKER, &silence_inquiry(id)).run(seconds(0.5));
+        fleet.broadcast_raw(ATTACKER, &ping_request(id)).run(seconds(0.5));
     }
     // Make the victim produce a report that only the attacker receives, by claiming that a peer is silent.
     for other in (0..hosts).filter(|other| ![ATTACKER, VICTIM].contains(other)) {
@@ -224,7 +222,7 @@ fn available_time_after_kill(seed: u64, hosts: usize, interval: f64, delay: f64)
     }
     let (other_id, (_, before)) = (fleet.id(VICTIM + 1), victim_records(&fleet));
     while victim_records(&fleet).1.version == before.version {
-        fleet.broadcast_raw(ATTACKER, &silence_inquiry(other_id)).run(seconds(0.02));
+        fleet.broadcast_raw(ATTACKER, &ping_request(other_id)).run(seconds(0.02));
     }
     let (metadata, report) = victim_records(&fleet);
     let next_version = Version { sequence: report.version.sequence + 1, ..report.version };
@@ -237,7 +235,7 @@ fn available_time_after_kill(seed: u64, hosts: usize, interval: f64, delay: f64)
     fleet.run(seconds(delay));
     while fleet.elapsed() < killed_at + Duration::from_secs(60) {
         fleet
-            .broadcast_raw(ATTACKER, &silence_inquiry(id))
+            .broadcast_raw(ATTACKER, &ping_request(id))
             .broadcast_raw(ATTACKER, &Message::Bundle { records: records.clone() });
         for _ in 0..5 {
             fleet.run(seconds(0.1));

@@ -8,9 +8,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::model::{
-    Age, ConnectivityTest, Destination, Inquiry, Message, NodeId, Reachability, SeedState, SeededRng, Timestamp,
-};
+use crate::model::{ConnectivityTest, Destination, Message, NodeId, Reachability, SeedState, SeededRng, Timestamp};
 
 use super::context::{Effect, Effects, GossipContext};
 
@@ -135,9 +133,7 @@ impl ConnectivityTester {
 
         for peer in self.peers.iter_mut().filter(|peer| peer.is_due(cx.now)) {
             let token = peer.token.wrapping_add(peer.attempts.into());
-            // Naming ourselves as the suspect makes the peer ping us.
-            let probe_request = Inquiry { token, suspect: cx.local_id, silence: Age::default() };
-            out.push(Effect::Send(Destination::Member(peer.id), Message::Inquire(probe_request)));
+            out.push(Effect::Send(Destination::Member(peer.id), Message::RequestPing { token, target: cx.local_id }));
             // The reply to any other request would go to our advertised port, like the ping.
             out.push(Effect::SendHello(peer.address));
             peer.attempts += 1;
@@ -270,11 +266,10 @@ mod tests {
     fn only_ping_with_matching_token_proves_inbound_reachability() {
         let fixture = Fixture::new(2);
         let (mut diagnostics, out) = start_test(&fixture, &[]);
-        let [Effect::Send(_, Message::Inquire(Inquiry { token, suspect, .. })), Effect::SendHello(address)] = out[..]
-        else {
+        let [Effect::Send(_, Message::RequestPing { token, target }), Effect::SendHello(address)] = out[..] else {
             panic!("{out:?}")
         };
-        assert_eq!((suspect, Some(address)), (fixture.id(0), fixture.roster.socket_of(fixture.id(1))));
+        assert_eq!((target, Some(address)), (fixture.id(0), fixture.roster.socket_of(fixture.id(1))));
         let reachability = |diagnostics: &ConnectivityTester| diagnostics.results(fixture.now).unwrap().peers[0].1;
         assert_eq!(reachability(&diagnostics), Reachability::Silent);
         diagnostics.handle_hello_reply(address);
@@ -295,12 +290,12 @@ mod tests {
     #[test]
     fn connectivity_test_probes_three_peers_with_retries() {
         let mut fixture = Fixture::new(9);
-        let is_probe_request = |message: &Message| matches!(message, Message::Inquire(_));
+        let is_probe_request = |message: &Message| matches!(message, Message::RequestPing { .. });
         let (mut diagnostics, out) = start_test(&fixture, &[]);
         let probed_peers = recipients(&out, is_probe_request);
         assert_eq!(probed_peers.len(), PEERS_TO_TEST);
-        let Effect::Send(_, Message::Inquire(first)) = &out[0] else { panic!("{out:?}") };
-        diagnostics.handle_ping(probed_peers[0], first.token);
+        let Effect::Send(_, Message::RequestPing { token, .. }) = out[0] else { panic!("{out:?}") };
+        diagnostics.handle_ping(probed_peers[0], token);
         let mut retries = Effects::new();
         for _ in 0..15 {
             fixture.advance_millis(100);

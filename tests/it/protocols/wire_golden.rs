@@ -278,6 +278,7 @@ fn messages() -> Vec<(&'static str, Message)> {
         ("ping", Message::Ping { token: 7 }),
         ("pong", Message::Pong { token: u32::MAX }),
         ("inquire", Message::Inquire(Inquiry { token: 300, suspect: host_id(8), silence: Age::from_hundredths(350) })),
+        ("inquire-ping", Message::RequestPing { token: 300, target: host_id(8) }),
         ("answer", Message::Answer { token: 300, verdict: Verdict::Silent }),
         ("answer-alive", Message::Answer { token: 301, verdict: Verdict::Alive }),
         ("your-version", Message::YourVersion { version: version(4_320) }),

@@ -104,6 +104,12 @@ impl IndirectProbes {
         }
     }
 
+    /// Pings a host that tests whether pings reach it. This is a probe of that host, for which no earlier contact counts.
+    pub fn ping_requester(&mut self, cx: &GossipContext, requester: NodeId, token: u32, out: &mut Effects) {
+        let probe_request = Inquiry { token, suspect: requester, silence: Age::default() };
+        self.handle_probe_request(cx, Destination::Member(requester), probe_request, out);
+    }
+
     /// Forwards a new report of `id` to the requesters as evidence for our positive verdict.
     pub fn forward_report_to_requesters(&mut self, cx: &GossipContext, id: NodeId, out: &mut Effects) {
         let newest_record_at = cx.roster.get(id).and_then(Host::newest_record_at);
@@ -133,34 +139,43 @@ impl IndirectProbes {
         self.probes.retain(|probe| cx.now.since(probe.started_at) < PROBE_RESULT_CACHE_TTL);
 
         for probe in &mut self.probes {
-            let last_heard = cx.last_heard(probe.probe_request.suspect);
-            if probe.cached_result.is_none() && last_heard.is_some_and(|last_heard| last_heard > probe.started_at) {
-                probe.cached_result = Some(Verdict::Alive);
-            } else if probe.next_step_at > cx.now {
-                continue;
-            } else if probe.cached_result.is_none() && probe.pings_sent < PINGS_PER_INDIRECT_PROBE {
-                probe.pings_sent += 1;
-                probe.next_step_at = cx.now.after(INDIRECT_PING_INTERVAL);
-                let ping = Message::Ping { token: probe.probe_request.token };
-                out.push(Effect::Send(Destination::Member(probe.probe_request.suspect), ping));
-                continue;
-            } else if probe.cached_result.is_none() {
-                // Every ping went unanswered.
-                probe.cached_result = Some(Verdict::Silent);
-            } else {
-                // The verdict was sent earlier, so the probe only waits to expire.
-                probe.next_step_at = probe.started_at.after(PROBE_RESULT_CACHE_TTL);
-                continue;
-            }
-
-            // Only a probe that has just reached its verdict gets here.
-            probe.next_step_at = probe.started_at.after(PROBE_RESULT_CACHE_TTL);
-            if let Some(probe_result) = probe.cached_result {
-                send_probe_result(probe.requester, probe.probe_request, probe_result, out);
-            }
+            probe.advance(cx, out);
         }
 
         self.deadline = self.probes.iter().map(|probe| probe.next_step_at).min();
+    }
+}
+
+impl IndirectProbe {
+    /// Sends the next ping if it is due, or the verdict if it has just been reached.
+    fn advance(&mut self, cx: &GossipContext, out: &mut Effects) {
+        let expires_at = self.started_at.after(PROBE_RESULT_CACHE_TTL);
+        let is_due = self.next_step_at <= cx.now;
+        if self.cached_result.is_some() {
+            // The verdict was sent earlier, so the probe only waits to expire.
+            if is_due {
+                self.next_step_at = expires_at;
+            }
+            return;
+        }
+
+        let Inquiry { token, suspect, .. } = self.probe_request;
+        let verdict = if cx.last_heard(suspect) > Some(self.started_at) {
+            Verdict::Alive
+        } else if !is_due {
+            return;
+        } else if self.pings_sent < PINGS_PER_INDIRECT_PROBE {
+            self.pings_sent += 1;
+            self.next_step_at = cx.now.after(INDIRECT_PING_INTERVAL);
+            out.push(Effect::Send(Destination::Member(suspect), Message::Ping { token }));
+            return;
+        } else {
+            Verdict::Silent
+        };
+
+        self.cached_result = Some(verdict);
+        self.next_step_at = expires_at;
+        send_probe_result(self.requester, self.probe_request, verdict, out);
     }
 }
 
@@ -171,10 +186,8 @@ fn send_probe_result(requester: Destination, probe_request: Inquiry, probe_resul
     if let (Verdict::Alive, Destination::Member(watcher)) = (probe_result, requester)
         && watcher != probe_request.suspect
     {
-        // An inquiry with zero silence is a notice, not a probe request, and its `suspect` field names the watcher that
-        // cannot hear the receiver. The receiver replies with a current report.
-        let one_way_link_notice = Inquiry { token: probe_request.token, suspect: watcher, silence: Age::default() };
-        out.push(Effect::Send(Destination::Member(probe_request.suspect), Message::Inquire(one_way_link_notice)));
+        let request = Message::RequestPing { token: probe_request.token, target: watcher };
+        out.push(Effect::Send(Destination::Member(probe_request.suspect), request));
     }
 }
 
@@ -210,8 +223,8 @@ mod tests {
         fixture.advance_millis(119);
         let out = request_probe(&fixture, &mut IndirectProbes::default(), 1);
         assert_eq!(sent_probe_results(&out), [Verdict::Alive]);
-        let one_way_link_notice = Inquiry { token: 1, suspect: fixture.id(1), silence: Age::default() };
-        assert_eq!(recipients(&out, |message| *message == Message::Inquire(one_way_link_notice)), [fixture.id(2)]);
+        let request = Message::RequestPing { token: 1, target: fixture.id(1) };
+        assert_eq!(recipients(&out, |message| *message == request), [fixture.id(2)]);
     }
 
     #[test]

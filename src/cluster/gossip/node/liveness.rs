@@ -15,7 +15,7 @@ use crate::cluster::gossip::failure::heartbeat::NeighbourProbe;
 use crate::cluster::gossip::validate::signatures::{
     is_eligible_accuser, is_signing_successor, should_reissue_suspicion,
 };
-use crate::model::{Age, Aged, Destination, Inquiry, Message, NodeId, Record, Timestamp};
+use crate::model::{Age, Aged, Destination, Message, NodeId, Record, Timestamp};
 
 impl Node {
     /// Raises a suspicion of `id`, unless this host or a neighbour of `id` already suspects it.
@@ -106,22 +106,21 @@ impl Node {
         self.with_components(now, |components, cx, out| components.indirect_probes.handle_datagram(cx, id, out));
     }
 
-    /// Handles a request to probe `suspect` for a watcher. If `silence` is zero, it is instead a notice that `suspect`
-    /// cannot hear us: we check that path, and give the requester a current report to forward. A requester that names
-    /// itself only wants a ping, for `peermon doctor`.
-    pub(super) fn handle_probe_request(&mut self, now: Timestamp, requester: Destination, probe_request: Inquiry) {
-        let is_one_way_link_notice =
-            probe_request.silence == Age::default() && requester != Destination::Member(probe_request.suspect);
-        if is_one_way_link_notice {
-            self.apply_effect(now, Effect::CheckOutboundReachability(probe_request.suspect));
-            if let Destination::Member(requester) = requester {
-                self.with_components(now, |components, cx, out| {
-                    components.local_host.handle_liveness_request(cx, requester, out)
-                });
-            }
-        } else {
+    /// Handles a request to ping `target`. A requester that names itself tests its connectivity, for `peermon doctor`.
+    ///
+    /// Any other `target` cannot hear us. We check that path, and give the requester a current report to forward.
+    pub(super) fn handle_ping_request(&mut self, now: Timestamp, requester: Destination, token: u32, target: NodeId) {
+        if requester == Destination::Member(target) {
             self.with_components(now, |components, cx, out| {
-                components.indirect_probes.handle_probe_request(cx, requester, probe_request, out)
+                components.indirect_probes.ping_requester(cx, target, token, out)
+            });
+            return;
+        }
+
+        self.apply_effect(now, Effect::CheckOutboundReachability(target));
+        if let Destination::Member(requester) = requester {
+            self.with_components(now, |components, cx, out| {
+                components.local_host.handle_liveness_request(cx, requester, out)
             });
         }
     }

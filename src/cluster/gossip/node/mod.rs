@@ -375,7 +375,13 @@ impl Node {
             }
             // A request to probe a third host for the sender. `Answer` is the reply.
             Message::Inquire(inquiry) => {
-                self.handle_probe_request(now, self.context(now).reply_destination(sender), inquiry)
+                let requester = self.context(now).reply_destination(sender);
+                self.with_components(now, |components, cx, out| {
+                    components.indirect_probes.handle_probe_request(cx, requester, inquiry, out)
+                });
+            }
+            Message::RequestPing { token, target } => {
+                self.handle_ping_request(now, self.context(now).reply_destination(sender), token, target)
             }
             Message::Answer { token, verdict } => {
                 if let Some(id) = sender.member {

@@ -58,7 +58,7 @@ fn messages(hosts: u8, records_max: usize) -> impl Strategy<Value = Message> {
         _ => Message::Found { records },
     });
     let known = prop::collection::vec((0..hosts, versions()), 0..Message::REQUESTED_HOSTS_MAX);
-    let control_messages = (known, any::<[u8; 6]>(), any::<[u8; 6]>(), any::<u64>(), 0u8..10);
+    let control_messages = (known, any::<[u8; 6]>(), any::<[u8; 6]>(), any::<u64>(), 0u8..11);
     let control_messages = control_messages.prop_map(|(known, from, to, number, kind)| {
         let id = |host: u8| endpoint(host).id();
         let version = known.first().map(|(_, version)| *version).unwrap_or_default();
@@ -74,8 +74,9 @@ fn messages(hosts: u8, records_max: usize) -> impl Strategy<Value = Message> {
             4 => Message::Buckets { hashes: vec![token; Message::BUCKETS] },
             5 => Message::YourVersion { version },
             6 => Message::Ping { token },
-            7 => Message::Inquire(Inquiry { token, suspect, silence: Age::from_hundredths(token % 999) }),
+            7 => Message::Inquire(Inquiry { token, suspect, silence: Age::from_hundredths(1 + token % 999) }),
             8 => Message::Answer { token, verdict: Verdict::Silent },
+            9 => Message::RequestPing { token, target: suspect },
             _ => Message::Agree,
         }
     });
