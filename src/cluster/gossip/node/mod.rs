@@ -4,10 +4,11 @@
 //! The node routes each input to its *components*, each of which runs one part of the protocol. They never call the
 //! node, but return effects, which `dispatch` applies.
 //!
-//! `intake` merges received records, and `verification` decides when a new host is trusted. `liveness` handles crashes,
-//! and `joining` fetches the first list of hosts. `membership` removes hosts, `stall` handles a suspend, and
-//! `queries` answers the daemon's questions.
+//! `intake` merges received records, and `verification` decides when a new host is trusted. `accusation` handles crashes,
+//! and `liveness` the evidence against them. `joining` fetches the first list of hosts, `membership` removes hosts,
+//! `stall` handles a suspend, and `queries` answers the daemon's questions.
 
+mod accusation;
 mod dispatch;
 mod intake;
 mod joining;
