@@ -18,14 +18,19 @@ use crate::model::{Age, Aged, Destination, Message, NodeId, Record, Timestamp};
 impl Node {
     /// Raises a suspicion of `id`, unless this host or a neighbour of `id` already suspects it.
     pub(super) fn raise_suspicion(&mut self, now: Timestamp, id: NodeId) {
-        let cx = self.context(now);
-        if !self.roster.suspected_by(id).is_some_and(|suspecting_host| {
-            suspecting_host == cx.local_id || is_eligible_accuser(&cx, id, suspecting_host)
-        }) {
+        let accuser = self.roster.suspected_by(id);
+        if !accuser.is_some_and(|accuser| self.is_local_or_neighbour(now, id, accuser)) {
             self.broadcast_suspicion(now, id);
         }
     }
 
+    /// Whether `accuser` is this host or a neighbour of `suspect`.
+    fn is_local_or_neighbour(&self, now: Timestamp, suspect: NodeId, accuser: NodeId) -> bool {
+        let cx = self.context(now);
+        accuser == cx.local_id || is_eligible_accuser(&cx, suspect, accuser)
+    }
+
+    /// Stores a new suspicion of `id`, and sends it to the suspect and to all other hosts. An isolated host raises none.
     fn broadcast_suspicion(&mut self, now: Timestamp, id: NodeId) {
         let Some(host) = self.roster.get(id) else { return };
         if self.components.discovery.is_isolated() {
@@ -42,6 +47,7 @@ impl Node {
         self.with_broadcast_context(now, |relay, cx, fanout| relay.send_urgent_to_relays(cx, &record, fanout));
     }
 
+    /// Handles another host's suspicion of `id`, once it is stored.
     pub(super) fn handle_received_suspicion(&mut self, now: Timestamp, id: NodeId) {
         self.with_components(now, |components, cx, out| {
             components.suspicions.handle_suspicion(cx, id, out);
@@ -64,9 +70,9 @@ impl Node {
     /// Checks a doubtful suspicion, which comes from a non-neighbour or may be a replay. If we watch `id`, probes it
     /// and returns true. If its heartbeat is already overdue, we suspect it at once.
     pub(super) fn probe_if_watched_neighbour(&mut self, now: Timestamp, id: NodeId) -> bool {
-        match self
-            .with_components(now, |components, cx, _| components.failure_detector.probe_suspected_neighbour(cx, id))
-        {
+        let probe = self
+            .with_components(now, |components, cx, _| components.failure_detector.probe_suspected_neighbour(cx, id));
+        match probe {
             NeighbourProbe::Overdue => self.raise_suspicion(now, id),
             NeighbourProbe::Probing => {}
             NeighbourProbe::NotNeighbour => return false,
@@ -77,9 +83,8 @@ impl Node {
     /// Makes room for a received suspicion of `id`, because only one per host is stored. Drops the stored one if its
     /// accuser is neither this host nor a neighbour of `id`.
     pub(super) fn drop_non_neighbour_suspicion(&mut self, now: Timestamp, id: NodeId) {
-        let suspecting_host =
-            self.roster.suspected_by(id).filter(|suspecting_host| *suspecting_host != self.components.local_host.id());
-        if suspecting_host.is_some_and(|suspecting_host| !is_eligible_accuser(&self.context(now), id, suspecting_host))
+        let Some(accuser) = self.roster.suspected_by(id) else { return };
+        if !self.is_local_or_neighbour(now, id, accuser)
             && let Some(host) = self.roster.get_mut(id)
         {
             host.suspicion = None;
