@@ -16,7 +16,10 @@ use super::settings::LoadedSettings;
 use crate::client::{Client, ClientError, DaemonSelector, HostTable};
 use crate::facts::Gpus;
 use crate::model::job::JobList;
-use crate::model::{HistoryPeriod, HistoryQuery, HostHistory, HostName, HostState, HostView, LabEvent, NodeId};
+use crate::model::{
+    EventDetail, HistoryPeriod, HistoryQuery, HostHistory, HostName, HostState, HostView, LabEvent, Label, NodeId,
+    PastState,
+};
 
 /// `table`, followed by the expired hosts.
 pub(crate) fn with_expired_hosts(
@@ -83,7 +86,7 @@ pub(crate) fn fetch_expired_hosts(settings: &LoadedSettings, daemon: &DaemonSele
 pub(crate) fn request_expired_hosts(client: &mut Client) -> Result<Vec<HostView>, ClientError> {
     // `Then(0)` asks for the present state, which includes the hosts that went down in the last four days.
     let mut history = client.history(&HistoryQuery::Then(0))?;
-    history.hosts.retain(|host| matches!(&*host.state, "dead" | "left" | "suspected"));
+    history.hosts.retain(|host| matches!(host.past_state(), PastState::Dead | PastState::Left | PastState::Suspected));
     if history.hosts.is_empty() {
         return Ok(Vec::new());
     }
@@ -100,22 +103,24 @@ pub(crate) fn request_expired_hosts(client: &mut Client) -> Result<Vec<HostView>
     Ok(hosts)
 }
 
-/// A row made from the history alone. Its only label is `seat`, the host's place in a room, which the history stores as
-/// the reason of the event with which the host went down.
+/// A row made from the history alone. Its only label is `seat`, the host's place in a room.
 fn row_without_readings(host: &HostHistory, last_event: Option<&LabEvent>) -> HostView {
     HostView {
         // History replies have no ids, but a selection needs one that is stable.
         id: NodeId::from_u64(BuildHasherDefault::<DefaultHasher>::default().hash_one(host.name.as_str())),
         addresses: Vec::new(),
-        state: if host.state == "left" { HostState::Left } else { HostState::Dead },
+        state: if host.past_state() == PastState::Left { HostState::Left } else { HostState::Dead },
         age_hundredths: host.recent.ended_seconds.saturating_mul(100),
-        labels: last_event
-            .iter()
-            .filter(|event| event.reason.starts_with("seat="))
-            .filter_map(|event| event.reason.parse().ok())
-            .collect(),
+        labels: last_event.and_then(seat_label).into_iter().collect(),
         not_offered: true,
         ..HostView::without_metrics(host.name.clone(), Ipv4Addr::UNSPECIFIED.into(), 0)
+    }
+}
+
+fn seat_label(event: &LabEvent) -> Option<Label> {
+    match event.detail() {
+        EventDetail::SeatLabel(label) => label.parse().ok(),
+        EventDetail::Reason(_) => None,
     }
 }
 

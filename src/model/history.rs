@@ -119,6 +119,32 @@ pub struct HostHistory {
     pub day: HistorySpan,
 }
 
+impl HostHistory {
+    /// What [`HostHistory::state`] says.
+    pub(crate) fn past_state(&self) -> PastState {
+        match self.state.as_str() {
+            "up" => PastState::Up,
+            "drained" => PastState::Drained,
+            "suspected" => PastState::Suspected,
+            "left" => PastState::Left,
+            "dead" => PastState::Dead,
+            _ => PastState::Unknown,
+        }
+    }
+}
+
+/// A host's state in the history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PastState {
+    Up,
+    Drained,
+    Suspected,
+    Left,
+    Dead,
+    /// The host was not observed, or its state comes from a later version.
+    Unknown,
+}
+
 /// A set of evenly spaced time series.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistorySpan {
@@ -159,4 +185,26 @@ pub struct LabEvent {
     /// ended.
     #[serde(deserialize_with = "serde_adapters::printable")]
     pub reason: String,
+}
+
+impl LabEvent {
+    /// What [`LabEvent::reason`] holds.
+    pub(crate) fn detail(&self) -> EventDetail<'_> {
+        // The reason for a drain is free text.
+        if self.what != "drained" && self.reason.starts_with("seat=") {
+            EventDetail::SeatLabel(&self.reason)
+        } else {
+            EventDetail::Reason(&self.reason)
+        }
+    }
+}
+
+/// What the history stores with an event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum EventDetail<'a> {
+    /// A text for people, which may be empty.
+    Reason(&'a str),
+    /// The label, such as `seat=B12-07`, of a host that went down. It cannot be looked up once the host has left the
+    /// table.
+    SeatLabel(&'a str),
 }

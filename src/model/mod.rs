@@ -51,6 +51,7 @@ pub use history::BackfillMessage;
 pub use history::{
     BackfilledPeriod, HistoryPeriod, HistoryQuery, HistoryReply, HistorySpan, HostHistory, LabEvent, MetricSeries,
 };
+pub(crate) use history::{EventDetail, PastState};
 pub use history_summary::{HistorySummary, HostCapacity, HostUsage, UnobservedPeriod, UsageSummary};
 pub(crate) use id_map::IdMap;
 #[doc(hidden)]

@@ -7,7 +7,9 @@ use super::ColourStyle;
 use super::table::format_plain;
 use super::units;
 use crate::model::parse::hostlist::natural_order;
-use crate::model::{HistoryPeriod, HistoryReply, HistorySpan, HostHistory, HostName, LabEvent, MetricSeries};
+use crate::model::{
+    EventDetail, HistoryPeriod, HistoryReply, HistorySpan, HostHistory, HostName, LabEvent, MetricSeries, PastState,
+};
 
 /// The sparkline characters. The lowest is still visible.
 const SPARKLINE_CHARS: [&str; 8] = ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
@@ -46,11 +48,13 @@ fn rounded_mean(values: &[u64]) -> Option<u64> {
     (values.iter().sum::<u64>() + count / 2).checked_div(count)
 }
 
-/// The reason of an event. When a host goes down, the history stores its `seat=` label in that field. The label is not
-/// a reason, so it appears only in JSON.
+/// The reason of an event. A seat label is not a reason, so it appears only in JSON.
 #[must_use]
 pub fn displayed_reason(event: &LabEvent) -> &str {
-    if event.what != "drained" && event.reason.starts_with("seat=") { "" } else { &event.reason }
+    match event.detail() {
+        EventDetail::Reason(reason) => reason,
+        EventDetail::SeatLabel(_) => "",
+    }
 }
 
 fn heading_and_unit(metric: &str) -> (&'static str, &'static str) {
@@ -156,7 +160,7 @@ fn last_sample_age(span: &HistorySpan) -> Option<u64> {
 #[must_use]
 pub fn format_state(history: &HostHistory, format_time: TimeFormatter<'_>) -> String {
     let mut text = format!("{}: {}", history.name, history.state);
-    if !matches!(&*history.state, "up" | "drained")
+    if !matches!(history.past_state(), PastState::Up | PastState::Drained)
         && history.day.step_seconds < HOUR_SECONDS
         && let Some(last_seen) = last_sample_age(&history.recent).or_else(|| last_sample_age(&history.day))
     {
