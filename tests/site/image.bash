@@ -5,7 +5,7 @@ readonly MIRROR=${PEERMON_TESTS_MIRROR:-http://deb.debian.org/debian}
 readonly PACKAGES=(
     linux-image-cloud-amd64 linux-headers-cloud-amd64 make kmod udev
     systemd systemd-sysv libpam-systemd dbus dbus-user-session polkitd cron
-    openssh-server sudo procps iproute2 nftables netbase jq strace
+    openssh-server sudo procps iproute2 nftables netbase jq strace tmux
     nfs-common nfs-kernel-server autofs quota e2fsprogs
     krb5-user krb5-kdc krb5-admin-server keyutils sssd-kcm kstart
 )
