@@ -1,5 +1,7 @@
 //! `smarterSSH --recent`: lists the hosts where the user still has a session, and those of their recorded logins.
 
+use std::collections::BTreeSet;
+
 use crate::cli::args::ClientArgs;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
@@ -7,7 +9,8 @@ use crate::cli::render::fold::fold_with_domains;
 use crate::cli::render::table;
 use crate::cli::render::units::format_duration;
 use crate::cli::settings::{DaemonAnswer, LoadedSettings, client_failure};
-use crate::client::Client;
+use crate::cli::{attention, down_hosts};
+use crate::client::{Client, ClientError};
 use crate::config::Environment;
 use crate::jobs::caller::status::io_error_mapper;
 use crate::launch::ssh::recent_logins::{self, RecentLogin};
@@ -56,7 +59,21 @@ fn ask_hosts(args: &ClientArgs, console: &Console) -> Result<JobList, Failure> {
         return Err(Failure::new(Exit::Refused, "the network has no cluster key", ""));
     }
 
-    client.list_jobs(JobScope::Own).map_err(|error| client_failure(&error, &daemon))
+    list_own_jobs(&mut client).map_err(|error| client_failure(&error, &daemon))
+}
+
+/// Also counts a host as silent if it has been missing for too long to be in the table. A suspended desktop keeps its
+/// sessions.
+fn list_own_jobs(client: &mut Client) -> Result<JobList, ClientError> {
+    let mut table = client.hosts()?;
+    down_hosts::merge_expired_hosts(&mut table, &client.down_hosts()?.hosts);
+    let missing_hosts = table.hosts.iter().filter(|host| attention::is_missing(host, &table));
+
+    let mut list = client.list_jobs(JobScope::Own)?;
+    list.silent_hosts.extend(missing_hosts.map(|host| host.name.clone()));
+    list.silent_hosts.sort();
+    list.silent_hosts.dedup();
+    Ok(list)
 }
 
 /// The headings, the hosts with a session, and then the other hosts of `logins`. Each part has the newest first.
@@ -64,19 +81,17 @@ fn rows(logins: &[RecentLogin], answers: Option<&JobList>) -> Vec<Vec<String>> {
     let mut sessions = answers.map_or_default(|answers| answers.own_sessions.clone());
     sessions.sort_by_key(|(_, age_seconds)| *age_seconds);
 
-    let mut hosts: Vec<&HostName> = Vec::new();
-    for host in sessions.iter().map(|(host, _)| host).chain(logins.iter().map(|login| &login.host)) {
-        if !hosts.contains(&host) {
-            hosts.push(host);
-        }
-    }
+    let open_hosts = sessions.iter().map(|(host, age_seconds)| (host, Some(*age_seconds)));
+    let mut hosts: Vec<_> = open_hosts.chain(logins.iter().map(|login| (&login.host, None))).collect();
+    let mut seen_hosts = BTreeSet::new();
+    hosts.retain(|(host, _)| seen_hosts.insert(*host));
 
     let mut headings = vec!["HOST".to_owned(), "LAST LOGIN".to_owned()];
     headings.extend(answers.map(|_| "STILL OPEN".to_owned()));
     let mut rows = vec![headings];
-    for host in hosts {
+    for (host, age_seconds) in hosts {
         let mut row = vec![host.to_string(), describe_login(host, logins)];
-        row.extend(answers.map(|answers| describe_session(host, answers)));
+        row.extend(answers.map(|answers| describe_session(host, age_seconds, answers)));
         rows.push(row);
     }
     rows
@@ -89,9 +104,9 @@ fn describe_login(host: &HostName, logins: &[RecentLogin]) -> String {
     }
 }
 
-fn describe_session(host: &HostName, answers: &JobList) -> String {
-    match answers.own_sessions.iter().find(|(name, _)| name == host) {
-        Some((_, age_seconds)) => format!("for {}", format_duration((*age_seconds).into())),
+fn describe_session(host: &HostName, age_seconds: Option<u32>, answers: &JobList) -> String {
+    match age_seconds {
+        Some(seconds) => format!("for {}", format_duration(seconds.into())),
         None if answers.silent_hosts.contains(host) => "?".to_owned(),
         None => "-".to_owned(),
     }

@@ -5,11 +5,16 @@ use std::fs;
 use nix::sys::signal::Signal;
 use peermon::model::job::JobList;
 use peermon::model::job_list::JobScope;
+use peermon::model::{HostState, HostView};
 use peermon::os::clock;
 use peermon::os::process::{privileges, processes};
 use peermon::wire::client::{Reply, Request};
 
+use crate::command::run_against;
+use crate::fake_daemon::DaemonState;
+use crate::rows;
 use crate::support::daemon::Host;
+use crate::support::department;
 use crate::support::wait::eventually;
 
 const HOUR: u64 = 3_600;
@@ -156,6 +161,15 @@ fn silent_host_is_named() {
 
     assert!(outcome.stdout.trim_end().ends_with('?'), "{outcome:?}");
     assert!(outcome.stderr.contains("node2 did not answer"), "{outcome:?}");
+}
+
+#[test]
+fn long_suspended_host_is_named() {
+    let suspended = HostView { state: HostState::Dead, ..rows::host("asleep") };
+    let daemon = department::serve(DaemonState { down_hosts: vec![suspended], ..department::state() });
+
+    let outcome = run_against(&daemon, "ssh --recent").expect_success();
+    assert!(outcome.stderr.contains("asleep") && outcome.stderr.contains("did not answer"), "{outcome:?}");
 }
 
 #[test]
