@@ -75,6 +75,8 @@ enum Tool {
     SmarterSshBesideLiar(usize),
     /// `dns-update` with its defaults, from the shipped timer.
     DnsTimer,
+    /// The README's crontab line: `dns-update --n 5`, as often as the timer.
+    DnsReadme,
     /// `dns-update --n`, once a minute.
     DnsCron(usize),
     /// PeerMon 1.1's script, which publishes the first five hosts of its order.
@@ -95,7 +97,7 @@ struct Name {
 impl Name {
     fn resolve(&mut self, lab: &mut Lab, tool: Tool, now: f64) -> usize {
         let (period, ttl) = match tool {
-            Tool::DnsTimer => (TIMER_SECONDS, TTL_SECONDS),
+            Tool::DnsTimer | Tool::DnsReadme => (TIMER_SECONDS, TTL_SECONDS),
             Tool::DnsCron(_) => (CRON_SECONDS, TTL_SECONDS),
             _ => (CRON_SECONDS, CLASSIC_TTL_SECONDS),
         };
@@ -117,6 +119,7 @@ impl Name {
         let table = lab.table(0, 0);
         let count = match tool {
             Tool::DnsTimer => None,
+            Tool::DnsReadme => Some(5),
             Tool::DnsCron(count) => Some(count),
             _ => {
                 self.published = lab.rank(&table, CLASSIC).best(5).into_iter().map(index_of).collect();
@@ -195,7 +198,9 @@ fn log_in(machines: &[Machine], class: Class, tool: Tool, seed: u64) -> Vec<Host
                 report_false_jobs(&mut lab, host_count);
                 smarter_ssh(&mut lab, BALANCED, origin, user)
             }
-            Tool::DnsTimer | Tool::DnsCron(_) | Tool::ClassicScript => name.resolve(&mut lab, tool, now),
+            Tool::DnsTimer | Tool::DnsReadme | Tool::DnsCron(_) | Tool::ClassicScript => {
+                name.resolve(&mut lab, tool, now)
+            }
             Tool::StrictRotation => rotation[student as usize % rotation.len()],
         };
 
@@ -375,6 +380,23 @@ fn default_name_serves_a_large_lab() {
 }
 
 #[test]
+fn readme_line_spreads_a_class() {
+    let mut results = Results::new("dns-update --n 5 every 15 s, random choice");
+    for site in all_sites() {
+        for class in NAME_CLASSES {
+            let ours = score(site, class, Tool::DnsReadme);
+            let random = random_choice_score(site, class);
+            results.add(site, class.name, &[ours, random], ours <= 1.6);
+        }
+    }
+
+    let mean_score = mean(results.rows.iter().map(|row| row[0]));
+    let lost_cases = results.rows.iter().filter(|row| row[0] > 1.05 * row[1]).count();
+    results.check();
+    assert!(mean_score <= 1.08 && lost_cases <= 6, "{mean_score}, {lost_cases}");
+}
+
+#[test]
 fn name_of_five_spreads_a_class() {
     const STRAY_LOADS_SCORES: [(&str, f64); 4] =
         [("editing", 1.201), ("computing", 1.092), ("in two minutes", 1.550), ("several terminals", 1.169)];
@@ -416,7 +438,7 @@ fn more_addresses_absorb_a_rush() {
 #[test]
 fn name_is_stable_in_a_quiet_lab() {
     for (seed, site) in (*seeds(SEEDS).start()..).zip(all_sites().chain([HALF_BUSY])) {
-        for tool in [Tool::DnsTimer, Tool::DnsCron(5)] {
+        for tool in [Tool::DnsTimer, Tool::DnsReadme, Tool::DnsCron(5)] {
             let mut lab = Lab::new(&site.machines(), seed);
             let mut name = Name::default();
             name.resolve(&mut lab, tool, 0.0);
