@@ -8,6 +8,7 @@
 //!     cargo bench --bench lab -- wires 100 5       ARP traffic at one host
 //!     cargo bench --bench lab -- start 200 20      the CPU cost of a simultaneous start
 //!     cargo bench --bench lab -- overload 100 5    a load of ten per core for a minute
+//!     cargo bench --bench lab -- sessions 300 20   the run time of `smarterSSH --recent`, compared with `peermon jobs`
 //!
 //! Bytes are counted at the bridge and include Ethernet framing. CPU and bytes are measured without queries; then ages
 //! are sampled and a dozen hosts are killed. The daemons read a minimal synthetic /proc; `benches/compare/run` uses the
@@ -25,6 +26,7 @@ mod churn;
 mod doctor;
 mod fleets;
 mod lookups;
+mod sessions;
 
 use std::env;
 use std::fs;
@@ -84,8 +86,8 @@ fn targets(hosts: usize, seconds: u64) -> [(&'static str, Target); 2] {
 
 /// A measurement that is selected by name on the command line and takes the number of hosts and the interval.
 type Measurement = fn(usize, Duration) -> ExitCode;
-const NAMED_MEASUREMENTS: [(&str, Measurement); 3] =
-    [("wires", lookups::run), ("start", busy::cold_start), ("overload", busy::overload)];
+const NAMED_MEASUREMENTS: [(&str, Measurement); 4] =
+    [("wires", lookups::run), ("start", busy::cold_start), ("overload", busy::overload), ("sessions", sessions::run)];
 
 fn main() -> ExitCode {
     if let Err(error) = Namespace::check_privilege() {
