@@ -18,7 +18,7 @@ readonly GATE_TOOLS="ip:iproute2 nft:nftables unshare:util-linux nsenter:util-li
 readonly OTHER_TOOLS="nodeset:clustershell scontrol:slurm-client lintian:lintian rpmbuild:rpm jq:jq
     haproxy:haproxy nginx:nginx-light prometheus:prometheus chromium:chromium chromedriver:chromium-driver ansible:ansible-core
     kinit:krb5-user krb5kdc:krb5-kdc kadmin.local:krb5-admin-server keyctl:keyutils mkfs.ext4:e2fsprogs
-    debootstrap:debootstrap busybox:busybox-static qemu-aarch64-static:qemu-user-static"
+    debootstrap:debootstrap busybox:busybox-static qemu-aarch64-static:qemu-user-static cron:cron"
 
 # missing_tools 'COMMAND:PACKAGE...': prints the packages of the commands that are not installed.
 missing_tools() {

@@ -36,6 +36,7 @@ mod laptop;
 mod launchers;
 mod machine;
 mod net;
+mod one_name;
 mod packages;
 mod portable;
 mod python_and_c_clients;

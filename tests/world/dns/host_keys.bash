@@ -17,11 +17,11 @@ add_key_types() {
 # The administrator and the student take turns at using ~/.ssh/known_hosts.
 publish_keys() {
     local status=0
-    mv ~/.ssh/known_hosts student
-    cp admin ~/.ssh/known_hosts
+    mv ~/.ssh/known_hosts student.keys
+    cp admin.keys ~/.ssh/known_hosts
     bash -ec "$STEPS" || status=$?
-    mv ~/.ssh/known_hosts admin
-    mv student ~/.ssh/known_hosts
+    mv ~/.ssh/known_hosts admin.keys
+    mv student.keys ~/.ssh/known_hosts
     return $status
 }
 
@@ -39,7 +39,7 @@ logins_work() {
 start_lab 0 0 0
 for host in 3 4 5; do add_key_types $host; done
 # The administrator knows one host only by its ECDSA key.
-echo "node4 $(cut -d' ' -f1,2 "$LAB_DIR/4/ecdsa.pub")" >admin
+echo "node4 $(cut -d' ' -f1,2 "$LAB_DIR/4/ecdsa.pub")" >admin.keys
 publish_keys
 
 : >~/.ssh/known_hosts
@@ -80,7 +80,7 @@ logins_work 6 3 4 5
 old_key=$(host_key 6)
 rm "$LAB_DIR"/6/key*
 add_sshd 6 "ListenAddress $NET.6" 'SetEnv HOST_NUMBER=6' 'AuthorizedKeysFile .ssh/id_ed25519.pub'
-ssh-keygen -q -f admin -R node6
+ssh-keygen -q -f admin.keys -R node6
 publish_keys
 omits "$old_key" cat lab_keys
 append_keys
