@@ -229,7 +229,8 @@ fn move_to_front(assignment: &SlotAssignment<'_>, ranking: &mut Ranking<'_>) {
     ranking.eligible.sort_by_cached_key(|ranked| positions.get(&ranked.host.id).copied().unwrap_or(usize::MAX));
 }
 
-/// Names the hosts on which the requested slots exceed the idle CPUs. Pending work may never start, so it does not count.
+/// Names the hosts on which the requested slots exceed the idle CPUs, or without slots, those that have no idle CPU.
+/// Pending work may never start, so it does not count.
 pub(super) fn warn_if_crowded(
     job: &Job,
     chosen: &[HostSlots<'_>],
@@ -237,10 +238,13 @@ pub(super) fn warn_if_crowded(
     table: &HostTable,
     console: &Console,
 ) {
-    let crowded = crowded_hosts(chosen);
-    if job.slots == SlotsPerHost::Unspecified || !job.has_cpu_slots() || crowded.is_empty() {
+    let crowded = crowded_hosts(job, chosen);
+    if !job.has_cpu_slots() || crowded.is_empty() {
         return;
     }
+
+    let has_slots = job.slots != SlotsPerHost::Unspecified;
+    let problem = if has_slots { "the slots exceed the idle CPUs of" } else { "no CPU is idle on" };
 
     // Blame pending work (recent placements that ranking counts as load) if a choice without it crowds fewer hosts.
     let advice = if table.hosts.iter().any(|host| host.pending_hundredths > 0)
@@ -248,24 +252,34 @@ pub(super) fn warn_if_crowded(
     {
         "the cause is pending work, such as a recent host file; try again shortly (a file written with \
          --no-pending adds none)"
+    } else if !has_slots {
+        "request fewer hosts, or try again later"
     } else if job.may_split_hosts() {
         "request fewer slots"
     } else {
         "request fewer, or use '-s cores -x -n RANKS' to take idle cores first"
     };
-    console.warn(format_args!(
-        "the slots exceed the idle CPUs of {}, which slows the whole job; {advice}",
-        list_names(&crowded)
-    ));
+    console.warn(format_args!("{problem} {}, which slows the whole job; {advice}", list_names(&crowded)));
 }
 
-/// The hosts on which the busy CPUs, without pending work, and the new ranks together exceed the CPU count. A host
-/// whose count is unknown is included.
-fn crowded_hosts<'a>(chosen: &[HostSlots<'a>]) -> Vec<&'a HostView> {
-    let crowded = chosen
-        .iter()
-        .filter(|slots| Some(busy_cpus(slots.host, 0).saturating_add(slots.rank_count())) > slots.host.cores);
-    crowded.map(|slots| slots.host).collect()
+/// The hosts that have too few idle CPUs for the job, not counting pending work.
+///
+/// With slots, that includes a host whose CPU count is unknown. Without slots the number of ranks is unknown, so only a
+/// host that is known to be full counts.
+fn crowded_hosts<'a>(job: &Job, chosen: &[HostSlots<'a>]) -> Vec<&'a HostView> {
+    let mut crowded = Vec::new();
+    for slots in chosen {
+        let busy = busy_cpus(slots.host, 0);
+        let is_crowded = if job.slots == SlotsPerHost::Unspecified {
+            slots.host.cores.is_some_and(|cores| busy >= cores)
+        } else {
+            Some(busy.saturating_add(slots.rank_count())) > slots.host.cores
+        };
+        if is_crowded {
+            crowded.push(slots.host);
+        }
+    }
+    crowded
 }
 
 fn count_crowded_without_pending(job: &Job, query: &HostQuery, table: &HostTable) -> usize {
@@ -273,5 +287,5 @@ fn count_crowded_without_pending(job: &Job, query: &HostQuery, table: &HostTable
     for host in &mut table.hosts {
         host.pending_hundredths = 0;
     }
-    crowded_hosts(&job.choose(query, &table, &mut query.rank(&table), None).hosts).len()
+    crowded_hosts(job, &job.choose(query, &table, &mut query.rank(&table), None).hosts).len()
 }

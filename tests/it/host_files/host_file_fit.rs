@@ -188,6 +188,15 @@ fn large_idle_hosts_beat_nearly_idle_ones() {
 }
 
 #[test]
+fn full_host_is_named_without_slots() {
+    let hosts = lab(&[(0.0, 4), (3.0, 4), (12.0, 4), (4.0, 4)]);
+    assert_eq!(warnings(&hosts, "-n 2"), "");
+    let warning = warnings(&hosts, "-n 4");
+    assert!(warning.contains("no CPU is idle on d, c,"), "{warning}");
+    assert_eq!(choices(&hosts, "-n 4"), ["abcd"]);
+}
+
+#[test]
 fn fixed_slots_skip_small_hosts() {
     assert_eq!(choices(&lab(&[(0.0, 2), (0.0, 2), (4.0, 8), (4.0, 8)]), "-n 2 -s 4"), ["cd"]);
 }
