@@ -21,10 +21,10 @@ pub fn ranking(ranking: &Ranking<'_>, policy: &Policy, seed: u64, naming: HostNa
 #[must_use]
 pub fn dns_name(hosts: &Ranking<'_>, policy: &Policy, seed: u64) -> String {
     let Policy::Balanced { tie_tolerance } = *policy else {
-        return ranking(hosts, policy, seed, HostNamingMode::Addresses);
+        return ranking(hosts, policy, seed, HostNamingMode::Names);
     };
 
-    let table = format_table(hosts, policy, HostNamingMode::Addresses);
+    let table = format_table(hosts, policy, HostNamingMode::Names);
     format!(
         "{table}\n{}\n\
          Up to half of the name is reserved for hosts with {SERVER_CPUS_MIN} or more CPUs that are tied for best, unless they are much slower.\n\

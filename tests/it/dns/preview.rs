@@ -21,7 +21,7 @@ fn preview_names_every_excluded_host() {
     assert!(!outcome.stderr.contains("10.0.0.2"), "{outcome:?}");
 
     let explained = updater.run(&format!("{arguments} --dry-run --explain"));
-    assert!(explained.stderr.contains("2  10.0.0.2"), "{explained:?}");
+    assert!(explained.stderr.contains("2  node2"), "{explained:?}");
 
     check_failure(&updater.run(&arguments), 7, "no answer from", "--server; --dry-run");
 }

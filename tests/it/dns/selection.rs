@@ -69,7 +69,7 @@ fn explain_option_prints_ranking_and_still_updates_dns() {
     let outcome = updater.run(&format!("--zone lab.test --explain --seed 1 --server {}", server.address));
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
     // The two idle hosts are tied.
-    for row in ["  10.0.0.1   0.261 ", "  10.0.0.2   0.833 ", "  3  10.0.0.3 "] {
+    for row in ["  node1  0.261 ", "  node2  0.833 ", "  3  node3 "] {
         assert!(outcome.stderr.contains(row), "{outcome:?}");
     }
     assert!(outcome.stderr.contains("none of its addresses can be published"), "{outcome:?}");
@@ -83,8 +83,8 @@ fn explanation_starts_with_published_host() {
     for seed in 0..5 {
         let outcome = updater.run(&format!("--zone lab.test -n 1 --explain --seed {seed} --server {}", server.address));
         let first_row = outcome.stderr.lines().nth(1).unwrap();
-        let address = first_row.split_whitespace().nth(1).unwrap();
-        assert!(outcome.stderr.contains(&format!("added {address} ")), "{outcome:?}");
+        let number = first_row.split_whitespace().nth(1).unwrap().strip_prefix("node").unwrap();
+        assert!(outcome.stderr.contains(&format!("added 10.0.0.{number} ")), "{outcome:?}");
     }
 }
 
