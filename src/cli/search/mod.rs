@@ -19,7 +19,7 @@ use crate::model::{HostName, LabEvent};
 use crate::scheduler::placement::Filter;
 use rows::RowWords;
 use states::STATES;
-pub(crate) use states::{Condition, availability, is_console_in_use};
+pub(crate) use states::{Condition, availability, is_console_in_use, is_console_locked};
 
 /// Bounds the work that one request can cause.
 const FILTER_CHARS_MAX: usize = 500;
@@ -45,7 +45,7 @@ impl Search<'_> {
         let rows: Vec<_> = self.table.hosts.iter().map(to_row).collect();
         let matches = self.select_hardware(&rows)?;
 
-        let console_states = [Condition::Free.words(), Condition::InUse.words()].concat();
+        let console_states = [Condition::Free.words(), Condition::InUse.words(), Condition::Locked.words()].concat();
         let needs_console = self.words().iter().any(|word| console_states.contains(&word.as_str()));
         if needs_console && !self.show_users && !matches.contains(&true) {
             return Err("console use is hidden on this server; try 'low load'".to_owned());

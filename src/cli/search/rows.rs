@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::states::{Condition, availability, is_console_in_use};
+use super::states::{Condition, availability, is_console_in_use, is_console_locked};
 use crate::cli::attention;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::render::host_details;
@@ -54,6 +54,9 @@ impl<'a> RowWords<'a> {
         if is_console_in_use(host, show_users) == Some(true) {
             row.add_condition(Condition::InUse);
             row.add_text("console");
+        }
+        if is_console_locked(host, show_users) {
+            row.add_condition(Condition::Locked);
         }
         if gpus::rows(host).iter().any(|gpu| gpu.state == GpuState::Free) {
             row.add_condition(Condition::FreeGpu);

@@ -32,6 +32,7 @@ pub(crate) enum Condition {
     Collector,
     NeedsAttention,
     InUse,
+    Locked,
     Unavailable,
     Busy,
     LowLoad,
@@ -40,7 +41,7 @@ pub(crate) enum Condition {
 }
 
 impl Condition {
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 13] = [
         Self::Up,
         Self::Down,
         Self::ShutDown,
@@ -48,6 +49,7 @@ impl Condition {
         Self::Collector,
         Self::NeedsAttention,
         Self::InUse,
+        Self::Locked,
         Self::Unavailable,
         Self::Busy,
         Self::LowLoad,
@@ -65,6 +67,7 @@ impl Condition {
             Self::Collector => &["collector"],
             Self::NeedsAttention => &["needs attention", "need attention"],
             Self::InUse => &["in use", "console in use"],
+            Self::Locked => &["locked", "console locked"],
             Self::Unavailable => &["unavailable"],
             Self::Busy => &["busy"],
             Self::LowLoad => &["low load"],
@@ -112,4 +115,10 @@ pub(crate) fn is_console_in_use(host: &HostView, show_users: bool) -> Option<boo
         return None;
     }
     UserPresence::is_seat_taken(host)
+}
+
+/// Whether a user is logged in at the console, but that session is locked or inactive. The field `console` is then false.
+pub(crate) fn is_console_locked(host: &HostView, show_users: bool) -> bool {
+    let is_active = UserPresence::from_host(host).is_some_and(|presence| presence.console);
+    is_console_in_use(host, show_users) == Some(true) && !is_active
 }

@@ -10,7 +10,7 @@ use crate::cli::host_table::is_loopback_only_host;
 use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::render::host_details::note;
-use crate::cli::search::{Condition, Search, availability, is_console_in_use};
+use crate::cli::search::{Condition, Search, availability, is_console_in_use, is_console_locked};
 use crate::cli::{attention, down_hosts};
 use crate::facts::{QueueState, Severity, UserPresence, disk_used};
 use crate::model::{HistoryReply, LabEvent, NodeId};
@@ -55,7 +55,9 @@ struct HostSummary<'a> {
     core_hundredths_unclaimed: u64,
     memory_unclaimed: u64,
     users: Option<u64>,
+    /// Whether a user is logged in at the console, even if that session is locked.
     console: bool,
+    console_locked: bool,
     /// `warning` or `failing` if the host has problems.
     severity: Option<&'static str>,
     needs_attention: bool,
@@ -115,6 +117,7 @@ pub(super) fn overview_json(search: &Search<'_>, ranking: &Ranking<'_>, rooms: &
             disk_used_percent: if is_up { disk_used::from_host(host) } else { None },
             users: presence.as_ref().map(|presence| presence.users.into()),
             console: is_console_in_use(host, show_users) == Some(true),
+            console_locked: is_console_locked(host, show_users),
             severity: Severity::worst_on_host(host).map(Severity::as_str),
             needs_attention: !attention::reasons(host, table).is_empty(),
             note: note(host),

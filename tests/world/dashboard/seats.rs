@@ -32,6 +32,14 @@ fn locked_desktop_is_not_free() {
     assert_eq!(server.overview("free")["hosts"][0]["matches"], false);
     assert_eq!(desktop.stdout("query --output csv --fields users,console"), "users,console\n2,false\n");
 
+    for filter in ["!console", "locked"] {
+        browser.visit(server.port, &format!("#/hosts?q={filter}"));
+        browser.wait_for_text("1 of 1 host");
+        browser.wait_until(&texts_script("td.users"), &json!(["2 · console locked"]));
+    }
+    browser.visit(server.port, "#/host/desktop");
+    browser.wait_for_text("2 console locked");
+
     let hiding_server = Server::at_socket(&desktop.socket(), "--no-people");
     browser.visit(hiding_server.port, "#/rooms");
     browser.wait_until(&texts_script(SEAT_WORDS), &json!(["low load"]));

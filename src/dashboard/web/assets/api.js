@@ -33,7 +33,8 @@
  * @property {number | null} memory_total
  * @property {number | null} disk_used_percent
  * @property {number | null} users
- * @property {boolean} console
+ * @property {boolean} console Whether a user is logged in at the console, even if that session is locked.
+ * @property {boolean} console_locked
  * @property {"warning" | "failing" | null} severity
  * @property {boolean} needs_attention
  * @property {string | null} note

@@ -6,7 +6,7 @@ import { h } from "./dom.js";
 import { eventTable } from "./events.js";
 import { UNKNOWN, bytes, dateTime, duration, percent, plural, ratio } from "./format.js";
 import { hostGpuTable } from "./gpus.js";
-import { loadShare, note, stateLabel } from "./hosts.js";
+import { consoleUse, loadShare, note, stateLabel } from "./hosts.js";
 import { hostJobSection } from "./jobs.js";
 import { DAY, hostRange, rangeButtons } from "./ranges.js";
 import { route } from "./route.js";
@@ -111,7 +111,7 @@ function liveCards(host) {
         `of ${gpus.length}, ${freeGpus(gpus) ?? UNKNOWN} free`,
         bar(taken / gpus.length, "info"),
       ),
-    users !== null && card("Users", users, host.console ? "console in use" : "logged in"),
+    users !== null && card("Users", users, host.console ? `console ${consoleUse(host)}` : "logged in"),
   );
 }
 

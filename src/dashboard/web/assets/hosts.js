@@ -34,6 +34,9 @@ export function stateLabel(host) {
   return host.status === "drained" ? host.status : (host.severity ?? host.status);
 }
 
+/** @param {Host} host One with a user at its console. */
+export const consoleUse = (host) => (host.console_locked ? "locked" : "in use");
+
 /** @param {Host} host */
 const memoryUsed = ({ memory_free, memory_total }) =>
   memory_free === null || memory_total === null ? null : memory_total - memory_free;
@@ -98,7 +101,7 @@ export function hostTable(hosts, trends) {
           "span",
           {},
           host.users,
-          host.console && h("small", {}, h("span", { class: "console" }, " · console"), " in use"),
+          host.console && h("small", {}, h("span", { class: "console" }, " · console"), ` ${consoleUse(host)}`),
         ),
     },
     { id: "rank", title: "Rank", value: (host) => host.rank, cell: (host) => host.rank },

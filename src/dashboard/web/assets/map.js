@@ -20,7 +20,7 @@ const LEGEND = {
   quiet: "low load: below 50%",
   info: "busy: 50–90%",
   warn: "busy: 90% or more",
-  taken: "console in use",
+  taken: "console in use or locked",
   drained: "drained",
   attention: "needs attention",
   "down attention": "down",
