@@ -25,6 +25,7 @@ fn locked_desktop_is_not_free() {
     let (server, browser) = (Server::at_socket(&desktop.socket(), ""), Browser::launch());
     browser.visit(server.port, "#/rooms");
     browser.wait_until(&texts_script(SEAT_WORDS), &json!(["free"]));
+    assert!(!browser.evaluate(&texts_script(".notice")).to_string().contains("hides"));
 
     desktop.write("proc/locked", "UID=1000\nUSER=ada\nACTIVE=0\nSTATE=online\nCLASS=user\nSEAT=seat0\n");
     fs::rename(desktop.path("proc/locked"), desktop.path("proc/run/systemd/sessions/2")).unwrap();
@@ -42,6 +43,7 @@ fn locked_desktop_is_not_free() {
 
     let hiding_server = Server::at_socket(&desktop.socket(), "--no-people");
     browser.visit(hiding_server.port, "#/rooms");
+    browser.wait_for_text("hides the use of seats");
     browser.wait_until(&texts_script(SEAT_WORDS), &json!(["low load"]));
 }
 

@@ -15,6 +15,9 @@ const LARGE_TILES_MAX = 48;
 /** If more hosts have no seat, they are only counted. */
 const UNSEATED_NAMES_MAX = 10;
 
+const HIDDEN_SEATS_NOTICE =
+  "Note: this server hides the use of seats, so a seat with low load may be taken (see peermon serve --people).";
+
 const LEGEND = {
   good: "free: load below 50%",
   quiet: "low load: below 50%",
@@ -168,6 +171,7 @@ export function roomMap(overview) {
   if (!hasRooms(overview))
     return [placeholder("No rooms are defined. Add labels such as seat=B12-07, or use --seats.")];
   return [
+    !overview.shows_users && h("p", { class: "notice neutral" }, HIDDEN_SEATS_NOTICE),
     h("div", { class: "rooms" }, overview.rooms.length ? plannedRooms(overview) : labelledRooms(overview.hosts)),
     unseatedNotice(overview),
     legend(overview),
