@@ -211,9 +211,13 @@ fn waiting_card_follows_the_filter() {
     }
     let daemon = mixed_lab::start();
     let (server, browser) = open_page(&daemon, "");
-    for (filter, waiting) in
-        [("ada", "0 matching jobs, 0 for GPUs"), ("carol", "1 matching job, 1 for GPUs"), ("", "1 job, 1 for GPUs")]
-    {
+    for (filter, waiting) in [
+        ("carol", Some("1 matching job, 1 for GPUs")),
+        ("ada", None),
+        ("", Some("1 job, 1 for GPUs")),
+        // A waiting job has no host yet, although it may queue at this one.
+        ("gpu1", None),
+    ] {
         browser.visit(server.port, &format!("#/gpus?q={filter}"));
         browser.wait_until(&card_script("Waiting"), &json!(waiting));
     }

@@ -81,12 +81,18 @@ const key = (gpu) => `${gpu.host} ${gpu.vendor} ${gpu.index}`;
 
 /**
  * A job can queue at several hosts or at none, so only the job list has their number.
+ *
+ * The card is left out if a filter finds no waiting job. That list does not say at which hosts a job queues, so a zero
+ * could contradict the column "Host queue".
  * @param {Resource<Jobs>} jobs
  */
 function waitingCard({ value, error }) {
   if (error || !value) return card("Waiting", UNKNOWN, error ? "cannot list jobs" : "jobs");
   const waiting = value.jobs.filter((job, index) => job.state === "waiting" && value.matches[index]);
-  const noun = nounFor(waiting.length, route.q.trim() ? "matching job" : "job");
+  const isFiltered = route.q.trim() !== "";
+  if (isFiltered && waiting.length === 0) return null;
+
+  const noun = nounFor(waiting.length, isFiltered ? "matching job" : "job");
   return card("Waiting", count(waiting.length), `${noun}, ${count(waiting.filter((job) => job.gpus).length)} for GPUs`);
 }
 
