@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{Browser, is_browser_missing, mixed_lab, open_page, texts_script};
+use super::{Browser, example, is_browser_missing, mixed_lab, open_page, texts_script};
 use crate::deaths::{PROGRAM, crash_and_restart, start_lab};
 use crate::serve::server::Server;
 
@@ -22,6 +22,20 @@ fn death_shows_its_problems() {
     browser.visit(server.port, "#/hosts?q=gpu4");
     browser.wait_for_text("ago; fan; heat.gpu: a GPU is too hot");
     browser.check_log();
+}
+
+#[test]
+fn suggested_filter_finds_a_death_for_lack_of_memory() {
+    if is_browser_missing() {
+        return;
+    }
+    let daemon = example::lab_with_memory_death();
+    let (_server, browser) = open_page(&daemon, "#/events");
+    browser.wait_for_text("Stopped responding");
+
+    let suggestion = browser.evaluate("document.querySelector('#filter').placeholder.split('such as ')[1]");
+    browser.interact("#filter", suggestion.as_str());
+    browser.wait_for_text("2 of 2 events");
 }
 
 #[test]

@@ -137,6 +137,24 @@ pub fn lab_with_dead_host(days: u32) -> FakeDaemon {
     FakeDaemon::with_behavior(Behavior::WithHistory(Arc::new((table(vec![rows::host("node1")]), history, time_ago(0)))))
 }
 
+/// node2 ran short of memory two hours ago, and died an hour later. The kernel killed no process.
+pub fn lab_with_memory_death() -> FakeDaemon {
+    let warning = HealthCheckResult::new(HealthCheckLevel::Warning, "memory", "almost none is available");
+    let starved = rows::with_facts(rows::host("node2"), |facts| warning.add_to_facts(facts));
+
+    let mut history = History::new(time_ago(10_800), 24, false);
+    history.set_sample_interval(Duration::from_secs(100));
+    for seconds_ago in (0..=10_800).rev().step_by(100) {
+        let node2 = match seconds_ago {
+            ..3_600 => HostView { state: HostState::Dead, ..starved.clone() },
+            3_600..7_200 => starved.clone(),
+            _ => rows::host("node2"),
+        };
+        history.record_host_samples(time_ago(seconds_ago), [rows::host("node1"), node2].into_iter());
+    }
+    FakeDaemon::with_behavior(Behavior::WithHistory(Arc::new((table(vec![rows::host("node1")]), history, time_ago(0)))))
+}
+
 /// Two days of node1 and node2. The daemon was off from five hours ago until two hours ago.
 pub fn lab_with_unobserved_hours() -> FakeDaemon {
     let hosts = vec![rows::host("node1"), rows::host("node2")];

@@ -299,7 +299,7 @@ function eventLog() {
 function eventsPage(data) {
   return filtered(data, {
     noun: "event",
-    hint: "Host, kind or reason, such as oom",
+    hint: "Host, kind or reason, such as memory",
     matching: events.value?.events.length ?? 0,
     total: events.value?.total ?? 0,
     error: events.value?.filter_error,
