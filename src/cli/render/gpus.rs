@@ -147,10 +147,11 @@ impl GpuRow {
     }
 }
 
-/// The size is rounded down, and written as `--gpu` takes it.
+/// The size is rounded down, and written as `--gpu` takes it. A GPU also has nothing left while a waiting job has the
+/// first right to it, although a user who comes before that job still gets a share there.
 fn describe_shared_gpu(left_bytes: u64) -> String {
     match left_bytes >> 30 {
-        0 => "shared, no room".to_owned(),
+        0 => "shared, no room, or kept for waiting jobs".to_owned(),
         gib => format!("shared, {gib}G left"),
     }
 }

@@ -222,3 +222,55 @@ pub fn lab_with_jobs() -> FakeDaemon {
         (1..=4).map(|number| rows::with_facts(host(number), |facts| SchedulingPolicy::default().add_to_facts(facts)));
     FakeDaemon::with_behavior(Behavior::WithJobs(Arc::new((table(hosts.collect()), job_list()))))
 }
+
+/// Two hosts on which only shares run, and the shares of ada, ada and carol that wait.
+///
+/// | GPU | Shares | Left |
+/// | --- | --- | --- |
+/// | gpu1/0 | ada, ada | 12G |
+/// | gpu1/1 | bob, bob | 4G |
+/// | gpu1/2 | bob | Nothing |
+/// | gpu1/3 | None: it is free, but has only 6G | |
+/// | gpu2/0 | ada | 20G, but the host is drained |
+pub fn lab_with_shares() -> FakeDaemon {
+    let gpu1 = [("ada", Some(12)), ("bob", Some(4)), ("bob", Some(0)), ("", None)];
+    let gpu2 = HostView { not_offered: true, ..host_with_shares("gpu2", &[("ada", Some(20))]) };
+    let gpu2 = rows::with_facts(gpu2, |facts| Drain::new("root", "fan", 0, None).add_to_facts(facts));
+
+    let users = ["ada", "ada", "bob", "bob", "bob", "ada", "ada", "ada", "carol"];
+    let mut jobs = Vec::new();
+    for (number, user) in (0..).zip(users) {
+        let hosts: &[&str] = match number {
+            0..5 => &["gpu1"],
+            5 => &["gpu2"],
+            _ => &[],
+        };
+        let resources = Resources { gpus: 1, cpus: 0, memory_mib: 0, gpu_share_mib: 4 << 10 };
+        jobs.push(JobSummary { resources, ..job(number, Some(user), None, hosts) });
+    }
+
+    let table = table(vec![host_with_shares("gpu1", &gpu1), gpu2]);
+    FakeDaemon::with_behavior(Behavior::WithJobs(Arc::new((table, JobList { jobs, ..JobList::default() }))))
+}
+
+/// Each GPU is given as the user of its first share and the GiB that it has left, or `None` if it is free.
+fn host_with_shares(name: &str, gpus: &[(&str, Option<u32>)]) -> HostView {
+    let mut list = Vec::new();
+    let mut reservations = Vec::new();
+    for (slot, (user, left_gib)) in gpus.iter().enumerate() {
+        let Some(left_gib) = left_gib else {
+            list.push(gpu("RTX 2060", 6, None));
+            continue;
+        };
+        list.push(gpu("RTX 4090", 24, None));
+        let user = Some((*user).to_owned());
+        let share_left_mib = Some(left_gib << 10);
+        reservations.push(GpuReservation { gpus: 1 << slot, user, since: time_ago(60), share_left_mib });
+    }
+
+    rows::with_facts(rows::host(name), |facts| {
+        SchedulingPolicy::default().add_to_facts(facts);
+        Gpus { trouble: None, list }.add_to_facts(facts);
+        GpuPublisher::default().add_reservations_to_facts(time_ago(0), facts, &reservations, 0);
+    })
+}

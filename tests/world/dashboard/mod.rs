@@ -9,6 +9,7 @@ pub mod mixed_lab;
 mod questions;
 mod search;
 mod seats;
+mod shares;
 
 use std::path::Path;
 use std::process::Command;
