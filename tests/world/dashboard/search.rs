@@ -65,7 +65,7 @@ const ANSWERS: &[[&str; 5]] = &[
 ];
 
 /// The sorted texts of these cells in each row of `table`, as one string.
-fn rows_script(table: &str, cells: &[&str]) -> String {
+pub(super) fn rows_script(table: &str, cells: &[&str]) -> String {
     format!(
         "[...document.querySelectorAll('[aria-label={table}] tbody tr')] \
          .map(row => {}.map(cell => row.querySelector('.' + cell).textContent).join('/')).sort().join(' ')",
@@ -74,7 +74,7 @@ fn rows_script(table: &str, cells: &[&str]) -> String {
 }
 
 /// The number and its suffix on the card with this title, or null.
-fn card_script(title: &str) -> String {
+pub(super) fn card_script(title: &str) -> String {
     format!(
         "[...document.querySelectorAll('.cards > *')].find(card => card.querySelector('h2').textContent === '{title}') \
          ?.querySelector('.figure').textContent.trim() ?? null"

@@ -54,6 +54,7 @@
  * @property {number | null} temperature_celsius
  * @property {string} state
  * @property {boolean} set_aside
+ * @property {number | null} share_left_bytes Null unless the GPU is shared.
  * @property {number | null} state_seconds
  * @property {string[]} user_names
  * @property {number | null} host_waiting

@@ -5,7 +5,7 @@ import { UNKNOWN, bytes, count, duration, nounFor, plural } from "./format.js";
 import { table } from "./table.js";
 import { badge, card, hostLink, placeholder } from "./widgets.js";
 
-/** @import { Job, Jobs, Resource, UserTotals } from "./api.js" */
+/** @import { Host, Job, Jobs, Resource, UserTotals } from "./api.js" */
 /** @import { Column } from "./table.js" */
 
 const HIDDEN_USER = "(hidden)";
@@ -100,25 +100,81 @@ const TOTALS_COLUMNS = [
   totalsColumn("gpus_waiting", "GPUs requested"),
 ];
 
-/** @param {Jobs} data */
-export function jobCards({ users }) {
+/**
+ * The matching jobs that have or want a share of a GPU.
+ * @param {Jobs} data
+ * @param {Job["state"]} state
+ */
+function shareJobs({ jobs, matches }, state) {
+  return jobs.filter((job, index) => matches[index] && job.state === state && job.gpu_share_bytes);
+}
+
+/**
+ * The number of GPUs that the running `shares` occupy on `host`. The job list does not name a job's GPU, so these are
+ * the host's shared GPUs, except those that are known to have only other users.
+ * @param {Host} host
+ * @param {Job[]} shares
+ */
+function sharedGpuCount(host, shares) {
+  const users = shares.filter((job) => job.hosts.includes(host.name)).map((job) => job.user);
+  if (users.length === 0) return 0;
+
+  /** @param {string[]} names */
+  const mayIncludeUser = (names) => names.length === 0 || users.some((user) => user === null || names.includes(user));
+  const gpus = host.gpus.filter((gpu) => gpu.share_left_bytes !== null && mayIncludeUser(gpu.user_names));
+  // The host's report can be older than the job list.
+  return Math.min(Math.max(gpus.length, 1), users.length);
+}
+
+/**
+ * A shared GPU counts once, and a waiting share requests one GPU.
+ * @param {Jobs} data
+ * @param {Host[]} labHosts
+ */
+export function jobCards(data, labHosts) {
   /** @param {Exclude<keyof UserTotals, "user">} key */
-  const total = (key) => users.reduce((sum, user) => sum + user[key], 0);
+  const total = (key) => data.users.reduce((sum, user) => sum + user[key], 0);
+  const runningShares = shareJobs(data, "running");
+  const sharedGpus = labHosts.reduce((sum, host) => sum + sharedGpuCount(host, runningShares), 0);
+  const waitingShares = shareJobs(data, "waiting").length;
+
+  const sharedNote = sharedGpus > 0 && h("small", {}, `including ${plural(sharedGpus, "shared GPU")}`);
+  const waitingNote = waitingShares > 0 && h("small", {}, `including ${plural(waitingShares, "share")}`);
   return h(
     "div",
     { class: "cards" },
     card("Running", count(total("running")), nounFor(total("running"), "job")),
-    card("GPUs reserved", count(total("gpus")), "by running jobs"),
+    card("GPUs reserved", count(total("gpus") + sharedGpus), "by running jobs", sharedNote),
     card("Waiting", count(total("waiting")), nounFor(total("waiting"), "job")),
-    card("GPUs requested", count(total("gpus_waiting")), "by waiting jobs"),
+    card("GPUs requested", count(total("gpus_waiting") + waitingShares), "by waiting jobs", waitingNote),
   );
 }
 
+/**
+ * @param {Jobs} data
+ * @returns {Column<UserTotals>}
+ */
+function waitingSharesColumn(data) {
+  const shares = shareJobs(data, "waiting");
+  /** @param {UserTotals} totals */
+  const value = ({ user }) => shares.filter((job) => job.user === user).length;
+  return {
+    id: "total-shares-waiting",
+    title: "Shares requested",
+    largestFirst: true,
+    shownIf: value,
+    value,
+    cell: (totals) => count(value(totals)),
+  };
+}
+
 /** @param {Jobs} data */
-export function userTotals({ users, notices }) {
+export function userTotals(data) {
+  const { users, notices } = data;
+  const columns = [...TOTALS_COLUMNS, waitingSharesColumn(data)];
   return [
     ...notices.map((text) => h("p", { class: "notice neutral" }, `Note: ${text}.`)),
-    users.length > 0 && table("Totals by user", TOTALS_COLUMNS, [{ name: "", summary: "", rows: users }], userName),
+    users.length > 0 && table("Totals by user", columns, [{ name: "", summary: "", rows: users }], userName),
   ];
 }
 

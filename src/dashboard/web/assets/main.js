@@ -242,7 +242,7 @@ function jobsPage(data) {
   const shown = value.jobs.filter((_, index) => value.matches[index]);
   return [
     error && h("p", { class: "notice warn" }, `Showing the jobs of ${dateTime(time)}: ${error}.`),
-    jobCards(value),
+    jobCards(value, data.hosts),
     ...filtered(data, {
       noun: "job",
       hint: "Id, name, user, state or hosts",
