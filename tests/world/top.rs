@@ -751,6 +751,20 @@ fn gpu_view_finds_a_user_before_a_model() {
 }
 
 #[test]
+fn gpu_view_finds_room_for_a_share() {
+    let daemon = example::lab_with_shares();
+    let Some(pane) = Pane::open(160, 30, &daemon.socket(), "--view gpus") else { return };
+    // The pane of the selected host, below the table, always lists all its GPUs.
+    let table_rows = |lines: &[String]| -> Vec<String> {
+        let table = lines.iter().skip(4).take_while(|line| !line.starts_with('╰'));
+        table.filter(|line| line.contains("RTX")).cloned().collect()
+    };
+    pane.wait_for_screen("all GPUs", |lines| table_rows(lines).len() == 5);
+    pane.send("/share:8G\r");
+    pane.wait_for_screen("one GPU", |lines| matches!(&table_rows(lines)[..], [row] if row.contains("12G left")));
+}
+
+#[test]
 fn every_view_reads_the_same_words() {
     let daemon = mixed_lab::start();
     for (view, filter, result) in [

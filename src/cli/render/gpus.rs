@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::table::{Alignment, Cell, Emphasis, format_nonempty_columns};
 use super::{ColourStyle, units};
-use crate::facts::{DriverFault, Gpu, GpuState, GpuUnusableReason, GpuVendor, Gpus, unavailable_reason};
+use crate::facts::{DriverFault, Gpu, GpuRequest, GpuState, GpuUnusableReason, GpuVendor, Gpus, unavailable_reason};
 use crate::model::{HostState, HostView};
 
 /// The headings of [`GpuRow::cells`].
@@ -80,6 +80,19 @@ pub fn rows_for_matching_gpus(host: &HostView, predicate: impl Fn(&Gpu) -> bool)
     let listed_gpus =
         list.into_iter().filter(|gpu| gpu.unusable != Some(GpuUnusableReason::Integrated) && predicate(gpu));
     listed_gpus.map(|gpu| GpuRow::new(host, fault, gpu)).collect()
+}
+
+/// The rows of those GPUs of `host` that `request` could have now: the free ones of its kind, and for a share, the
+/// shared ones with room for it.
+pub(crate) fn available_rows(host: &HostView, request: &GpuRequest) -> Vec<GpuRow> {
+    if request.is_satisfiable_on(host) != Some(true) {
+        return Vec::new();
+    }
+
+    let share_bytes = u64::from(request.resources().gpu_share_mib) << 20;
+    let mut rows = rows_for_matching_gpus(host, |gpu| request.matches_hardware(gpu) == Some(true));
+    rows.retain(|row| row.state == GpuState::Free || request.is_share() && row.share_left_bytes >= Some(share_bytes));
+    rows
 }
 
 impl GpuRow {

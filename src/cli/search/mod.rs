@@ -2,7 +2,8 @@
 //!
 //! A `--where` expression selects the rows of the hosts that it matches. Other text consists of words, and a row must
 //! match all of them, except that host names form a list. A state, or the whole name of a user or host, finds only that,
-//! and the notes that have it as a whole word. Any other word finds the rows that contain it.
+//! and the notes that have it as a whole word. A word such as `share:8G` finds the GPUs that could take that share now,
+//! and their hosts. Any other word finds the rows that contain it.
 
 mod rows;
 mod states;
@@ -12,7 +13,7 @@ use std::collections::BTreeSet;
 use super::host_query::option_checks::check_filter_names;
 use super::render::gpus::{self, GpuRow};
 use crate::client::HostTable;
-use crate::facts::UserPresence;
+use crate::facts::{GpuRequest, GpuRequestError, UserPresence};
 use crate::model::job::JobSummary;
 use crate::model::parse::pattern::Pattern;
 use crate::model::{HostName, LabEvent};
@@ -134,8 +135,15 @@ impl Search<'_> {
         }
 
         let matches = self.match_words(rows, users);
+        if matches.contains(&true) {
+            return Ok(matches);
+        }
+
+        if let Some(error) = self.words().iter().find_map(|word| parse_share(word)?.err()) {
+            return Err(error.to_string());
+        }
         match expression {
-            Err(error) if has_operator && !matches.contains(&true) => Err(error),
+            Err(error) if has_operator => Err(error),
             _ => Ok(matches),
         }
     }
@@ -200,6 +208,7 @@ enum Term<'a> {
     /// The hosts that a name, a list or a pattern selects. The word may also be the name of a user.
     Hosts(BTreeSet<&'a HostName>, String),
     User(String),
+    Share(GpuRequest),
     Text(String),
 }
 
@@ -213,6 +222,8 @@ impl<'a> Term<'a> {
 
         if STATES.contains(&word.as_str()) {
             Self::State(word)
+        } else if let Some(Ok(request)) = parse_share(&word) {
+            Self::Share(request)
         } else if !named_hosts.is_empty() {
             Self::Hosts(named_hosts, word)
         } else if users.contains(&word) {
@@ -232,9 +243,18 @@ impl<'a> Term<'a> {
                     || contains_word(&row.note, word)
             }
             Self::User(name) => row.users.contains(name) || contains_word(&row.note, name),
+            Self::Share(request) => {
+                let mut available = row.hosts.iter().flat_map(|host| gpus::available_rows(host, request));
+                available.any(|gpu| row.gpus.contains(&gpu))
+            }
             Self::Text(text) => row.text.contains(text),
         }
     }
+}
+
+/// `None` unless `word` is meant as the size of a share.
+fn parse_share(word: &str) -> Option<Result<GpuRequest, GpuRequestError>> {
+    word.starts_with("share:").then(|| word.parse())
 }
 
 /// Whether `word` occurs in `text` other than as part of a longer word or name, such as `warm-up` for `up`.

@@ -21,6 +21,8 @@ pub(super) struct RowWords<'a> {
     pub host_names: Vec<&'a HostName>,
     /// Those of its hosts that are in the table.
     pub hosts: Vec<&'a HostView>,
+    /// The GPUs of a host's row, or the one of a GPU's row.
+    pub gpus: Vec<GpuRow>,
     pub states: Vec<&'a str>,
     pub users: Vec<String>,
     /// Its names, labels and the like, one per line.
@@ -38,6 +40,7 @@ impl<'a> RowWords<'a> {
 
     pub fn of_host(host: &'a HostView, table: &HostTable, show_users: bool) -> Self {
         let mut row = Self::of_name_and_labels(host);
+        row.gpus = gpus::rows(host);
         row.users = users_of(host);
         for model in gpu_models(host) {
             row.add_text(&model);
@@ -58,7 +61,7 @@ impl<'a> RowWords<'a> {
         if is_console_locked(host, show_users) {
             row.add_condition(Condition::Locked);
         }
-        if gpus::rows(host).iter().any(|gpu| gpu.state == GpuState::Free) {
+        if row.gpus.iter().any(|gpu| gpu.state == GpuState::Free) {
             row.add_condition(Condition::FreeGpu);
         }
         row
@@ -67,6 +70,7 @@ impl<'a> RowWords<'a> {
     /// A GPU shares the health of its host, but not its load or its users.
     pub fn of_gpu(gpu: &GpuRow, host: &'a HostView, table: &HostTable) -> Self {
         let mut row = Self::of_name_and_labels(host);
+        row.gpus = vec![gpu.clone()];
         row.users = gpu.user_names.iter().map(|name| name.to_lowercase()).collect();
         row.add_text(&gpu.model);
         row.add_note(gpu.note.as_deref().unwrap_or_default());

@@ -12,6 +12,7 @@ use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::render::names::HostNamingMode;
 use crate::facts::{GpuState, Gpus, gpu_inventory};
+use crate::model::HostView;
 use crate::model::parse::hostlist::{HostList, natural_order};
 use args::GpusArgs;
 
@@ -43,14 +44,9 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
         hosts.sort_by(|a, b| natural_order(a.name.as_str(), b.name.as_str()));
     }
 
-    let share_bytes = u64::from(choose.gpu.as_ref().map_or(0, |request| request.resources().gpu_share_mib)) << 20;
-    let has_room_for_share = |row: &GpuRow| share_bytes > 0 && row.share_left_bytes >= Some(share_bytes);
     let mut rows: Vec<GpuRow> = Vec::new();
     for host in &hosts {
-        let mut host_rows = gpus::rows_for_matching_gpus(host, |gpu| {
-            choose.gpu.as_ref().is_none_or(|request| request.matches_hardware(gpu) == Some(true))
-        });
-        host_rows.retain(|row| !args.free || row.state == GpuState::Free || has_room_for_share(row));
+        let host_rows = listed_rows(host, args);
         // Skip a host that has fewer matching GPUs than `--gpu` asks for. With `--free`, only free GPUs count.
         if host_rows.len() >= choose.gpu.as_ref().map_or(1, |request| request.count) {
             rows.extend(host_rows);
@@ -85,6 +81,14 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
         query.check_enough_hosts(&ranking, &table, None)?;
     }
     Ok(Exit::Success)
+}
+
+fn listed_rows(host: &HostView, args: &GpusArgs) -> Vec<GpuRow> {
+    match &args.choose.gpu {
+        Some(request) if args.free => gpus::available_rows(host, request),
+        Some(request) => gpus::rows_for_matching_gpus(host, |gpu| request.matches_hardware(gpu) == Some(true)),
+        None => gpus::rows(host).into_iter().filter(|row| !args.free || row.state == GpuState::Free).collect(),
+    }
 }
 
 fn no_gpus_error(only_free: bool, inventory: &str) -> Failure {

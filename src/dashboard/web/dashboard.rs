@@ -12,7 +12,7 @@ use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::render::host_details::note;
 use crate::cli::search::{Condition, Search, availability, is_console_in_use, is_console_locked};
 use crate::cli::{attention, down_hosts};
-use crate::facts::{QueueState, Severity, UserPresence, disk_used};
+use crate::facts::{GpuRequest, QueueState, Severity, UserPresence, disk_used};
 use crate::model::{HistoryReply, LabEvent, NodeId};
 use crate::scheduler::placement::Ranking;
 
@@ -72,6 +72,8 @@ struct GpuSummary {
     #[serde(flatten)]
     row: GpuRow,
     matches: bool,
+    /// Whether it is shared, and would take a further share now.
+    has_room: bool,
 }
 
 #[derive(Serialize)]
@@ -97,7 +99,12 @@ pub(super) fn overview_json(search: &Search<'_>, ranking: &Ranking<'_>, rooms: &
         let presence = if show_users && is_up { UserPresence::from_host(host) } else { None };
         let mib_to_bytes = |mib: u32| u64::from(mib) << 20;
         let is_match = |row: &GpuRow| matching_gpus.as_ref().map_or(true, |gpus| gpus[index].contains(row));
-        let gpus = gpus::rows(host).into_iter().map(|row| GpuSummary { matches: is_match(&row), row });
+        let open_to_shares = gpus::available_rows(host, &GpuRequest::smallest_share());
+        let gpus = gpus::rows(host).into_iter().map(|row| GpuSummary {
+            matches: is_match(&row),
+            has_room: row.share_left_bytes.is_some() && open_to_shares.contains(&row),
+            row,
+        });
 
         HostSummary {
             name: host.name.as_str(),

@@ -71,6 +71,12 @@ impl GpuRequest {
         }
     }
 
+    /// The smallest share that a job can ask for.
+    pub(crate) fn smallest_share() -> Self {
+        let kind = GpuKind::Share(SHARE_BYTES_MIN, format!("{}G", SHARE_BYTES_MIN >> 30));
+        Self { count: 1, kind, includes_busy_gpus: false }
+    }
+
     /// What the request reserves on a host.
     #[must_use]
     pub fn resources(&self) -> Resources {

@@ -55,6 +55,7 @@
  * @property {string} state
  * @property {boolean} set_aside
  * @property {number | null} share_left_bytes Null unless the GPU is shared.
+ * @property {boolean} has_room Whether it is shared, and would take a further share now.
  * @property {number | null} state_seconds
  * @property {string[]} user_names
  * @property {number | null} host_waiting

@@ -315,7 +315,7 @@ function gpusPage(data) {
     data.gpu_notice && h("p", { class: "notice neutral" }, `Note: ${data.gpu_notice}.`),
     ...filtered(data, {
       noun: "GPU",
-      hint: "Host, model, user or state",
+      hint: "Host, model, user, state or share:8G",
       matching: gpus.filter(isListed).length,
       total: gpus.length,
       error: data.gpu_filter_error,

@@ -48,8 +48,9 @@ const isUp = (host) => host.status === "up" || host.status === "collector";
  * @param {number} total
  * @param {(value: number) => string} format
  */
-function capacityCard(title, free, total, format = count) {
-  return card(title, free === null ? UNKNOWN : format(free), `of ${format(total)}`, bar(ratio(free, total), "good"));
+function capacityCard(title, free, total, format = count, note = "") {
+  const detail = h("div", {}, bar(ratio(free, total), "good"), note && h("small", {}, note));
+  return card(title, free === null ? UNKNOWN : format(free), `of ${format(total)}`, detail);
 }
 
 /**
@@ -57,8 +58,14 @@ function capacityCard(title, free, total, format = count) {
  * @param {string} filter The filter that selected these GPUs.
  */
 export function freeGpuCard(gpus, filter) {
-  const href = link("gpus", { only: "free", q: filter });
-  return linkedCard(href, capacityCard("GPUs free", freeGpus(gpus), workingGpus(gpus).length));
+  const free = freeGpus(gpus);
+  const withRoom = gpus.filter((gpu) => gpu.has_room).length;
+  const isAnyShared = gpus.some((gpu) => gpu.share_left_bytes !== null);
+  const note = isAnyShared ? `${plural(withRoom, "shared GPU")} with room` : "";
+
+  // If only shared GPUs have room, a list of the free ones would be empty.
+  const href = link("gpus", { only: !free && withRoom ? "reserved" : "free", q: filter });
+  return linkedCard(href, capacityCard("GPUs free", free, workingGpus(gpus).length, count, note));
 }
 
 /**
