@@ -140,7 +140,7 @@ pub struct Submission {
 pub struct SubmissionKey(pub u64);
 
 /// How much earlier an interactive submission's key is.
-pub const INTERACTIVE_HEAD_START_MICROS: u64 = 10 * 365 * 24 * 3_600 * 1_000_000;
+const INTERACTIVE_HEAD_START_MICROS: u64 = 10 * 365 * 24 * 3_600 * 1_000_000;
 
 impl SubmissionKey {
     /// Recovers the submission, given any time at which the job was waiting. A job that seems to have waited for five

@@ -8,10 +8,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-pub use super::claim::{
-    AnswerDetails, CLAIMS_PER_DATAGRAM, ClaimDetails, ClaimIntent, DetailedAnswer, DetailedClaim,
-    INTERACTIVE_HEAD_START_MICROS,
-};
+pub use super::claim::{AnswerDetails, CLAIMS_PER_DATAGRAM, ClaimDetails, ClaimIntent, DetailedAnswer, DetailedClaim};
 use super::node::HostName;
 use super::serde_adapters::is_unprintable;
 
