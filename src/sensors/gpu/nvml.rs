@@ -199,24 +199,24 @@ impl NvmlReader<'_> {
         };
         let graphics_processes: Option<Vec<Process>> = graphics_processes
             .map(|list| list.iter().map(|info| Process { is_graphics: true, ..to_process(info) }).collect());
-        let graphics = match &graphics_processes {
-            // The Windows desktop holds memory, but is not listed.
-            _ if nvidia::is_wsl(self.machine) => GraphicsUsage::Desktop,
-            Some(list) => processes::graphics(list),
-            None if device.is_display_active().unwrap_or(false) => GraphicsUsage::Desktop,
-            None => GraphicsUsage::Unreported,
-        };
 
-        let mut graphics_processes = graphics_processes.unwrap_or_default();
-        let compute_processes = self.compute_processes(device, mig, &graphics_processes).map(|mut list| {
+        let mut drawing_processes = graphics_processes.clone().unwrap_or_default();
+        let compute_processes = self.compute_processes(device, mig, &drawing_processes).map(|mut list| {
             // A desktop's programs may both compute and draw, but are no jobs. `jobs` looks for two signs of a
             // desktop: an active display, and processes that only draw.
             let has_display =
                 list.iter().any(|process| process.is_graphics) && device.is_display_active().unwrap_or(false);
-            graphics_processes.retain(|drawing| list.iter().all(|process| process.pid != drawing.pid));
-            list.append(&mut graphics_processes);
+            drawing_processes.retain(|drawing| list.iter().all(|process| process.pid != drawing.pid));
+            list.append(&mut drawing_processes);
             processes::jobs(&list, has_display, is_exclusive, gpu.memory_total_bytes)
         });
+        let graphics = match &graphics_processes {
+            // The Windows desktop holds memory, but is not listed.
+            _ if nvidia::is_wsl(self.machine) => GraphicsUsage::Desktop,
+            Some(list) => processes::graphics(list, compute_processes.as_deref()),
+            None if device.is_display_active().unwrap_or(false) => GraphicsUsage::Desktop,
+            None => GraphicsUsage::Unreported,
+        };
 
         let activity = GpuActivity { compute_processes, graphics, used_bytes, is_exclusive };
         let gpu = self.thresholds.set_gpu_users_and_availability(self.machine, gpu, &activity);

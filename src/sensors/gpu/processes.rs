@@ -52,9 +52,10 @@ fn total_bytes<'a>(mut processes: impl Iterator<Item = &'a Process>) -> Option<u
     processes.try_fold(0_u64, |sum, process| sum.checked_add(process.bytes?))
 }
 
-/// What the graphics processes among `processes` hold.
-pub(super) fn graphics(processes: &[Process]) -> GraphicsUsage {
-    let mut graphics = processes.iter().filter(|process| process.is_graphics).peekable();
+/// What the graphics processes among `processes` hold, without those that count as `jobs`.
+pub(super) fn graphics(processes: &[Process], jobs: Option<&[ComputeProcess]>) -> GraphicsUsage {
+    let is_job = |process: &Process| jobs.into_iter().flatten().any(|job| job.pid == process.pid);
+    let mut graphics = processes.iter().filter(|process| process.is_graphics && !is_job(process)).peekable();
     if graphics.peek().is_none() {
         return GraphicsUsage::Absent;
     }

@@ -192,15 +192,15 @@ fn parse_row(
 
     let is_exclusive = mode.starts_with("Exclusive");
     let list = processes.map(|processes| processes.processes_on_card(uuid));
+    let compute_processes =
+        list.as_ref().map(|list| processes::jobs(list, display == "Enabled", is_exclusive, gpu.memory_total_bytes));
     // If the graphics processes' size is unknown, assume a desktop unless the display is disabled. Under WSL, assume
     // one even then, because the Windows desktop is hidden.
-    let graphics = match list.as_deref().map(processes::graphics) {
+    let graphics = match list.map(|list| processes::graphics(&list, compute_processes.as_deref())) {
         Some(held @ GraphicsUsage::KnownBytes(_)) => held,
         _ if display == "Disabled" && !nvidia::is_wsl(machine) => GraphicsUsage::Unreported,
         _ => GraphicsUsage::Desktop,
     };
-    let compute_processes =
-        list.map(|list| processes::jobs(&list, display == "Enabled", is_exclusive, gpu.memory_total_bytes));
 
     let activity = GpuActivity { compute_processes, graphics, used_bytes: parse_mib(used), is_exclusive };
     let gpu = thresholds.set_gpu_users_and_availability(machine, gpu, &activity);

@@ -61,6 +61,13 @@ fn compute_job_makes_desktop_gpu_busy() {
 }
 
 #[test]
+fn rendering_job_is_no_desktop() {
+    for gpus in read_both_ways(50, &[COMPOSITOR, PANEL, ("C+G", 6_000, "/opt/venv/bin/python3")]) {
+        assert_eq!(gpus.list[0].to_shareable(0).unwrap().offered_mib, 48_552 - 330);
+    }
+}
+
+#[test]
 fn rendering_job_makes_headless_gpu_busy() {
     let gpus = Workstation::with_nvidia("gpu T4 16384 200 0 0 0\nprocess C+G 7 200 simulator\n").read_gpus();
     assert_eq!(states(&gpus), [Busy]);
