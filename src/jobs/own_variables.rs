@@ -5,21 +5,30 @@
 use std::env;
 use std::ffi::{OsStr, OsString};
 
-/// Running MPI jobs of 3.1.0 have copies with this prefix too.
+/// Running jobs of earlier releases have copies with this prefix too.
 const COPY_PREFIX: &str = "PEERMON_JOB_MPI_";
 
-/// Adds the copy by which [`is_from_enclosing_job`] recognises each of these variables.
+/// The prefix under which the user's value is kept, if peermon has added to it.
+const ORIGINAL_PREFIX: &str = "PEERMON_JOB_ORIGINAL_";
+
+/// Adds the copy by which [`users_value`] recognises each of these variables.
 pub(crate) fn with_copies(mut variables: Vec<(OsString, OsString)>) -> Vec<(OsString, OsString)> {
-    let copies: Vec<_> = variables.iter().map(|(name, value)| (name_of_copy(name), value.clone())).collect();
+    let copies: Vec<_> = variables.iter().map(|(name, value)| (prefixed(COPY_PREFIX, name), value.clone())).collect();
     variables.extend(copies);
     variables
 }
 
-/// Whether this process runs in a job for which peermon has given the variable this value.
-pub(crate) fn is_from_enclosing_job(name: &OsStr, value: &OsStr) -> bool {
-    env::var_os(name_of_copy(name)).is_some_and(|copy| copy == value)
+/// The variable in which [`users_value`] looks for the value that `name` had before peermon added to it.
+pub(crate) fn name_of_original(name: &OsStr) -> OsString {
+    prefixed(ORIGINAL_PREFIX, name)
 }
 
-fn name_of_copy(name: &OsStr) -> OsString {
-    [COPY_PREFIX.as_ref(), name].join(OsStr::new(""))
+/// The user's part of a variable of this process, without what peermon has chosen for the enclosing job.
+pub(crate) fn users_value(name: &OsStr, value: OsString) -> Option<OsString> {
+    let is_from_enclosing_job = env::var_os(prefixed(COPY_PREFIX, name)).is_some_and(|copy| copy == value);
+    if is_from_enclosing_job { env::var_os(name_of_original(name)) } else { Some(value) }
+}
+
+fn prefixed(prefix: &str, name: &OsStr) -> OsString {
+    [prefix.as_ref(), name].join(OsStr::new(""))
 }

@@ -166,12 +166,12 @@ impl CallerEnvironment {
         let is_set_by_enclosing_job = |name: &OsStr, value: &OsString| {
             let is_thread_count = THREAD_COUNT_VARS.iter().chain(&OPENMP_OVERRIDE_VARS).any(|known| name == *known);
             is_thread_count && enclosing_job_cpus.as_ref() == Some(value)
-                || own_variables::is_from_enclosing_job(name, value)
         };
         let inherited_vars = env::vars_os()
             .filter(|(name, value)| {
                 is_forwardable(name) && !is_set_by_enclosing_job(name, value) && !describes_caller(name, value)
             })
+            .filter_map(|(name, value)| own_variables::users_value(&name, value).map(|value| (name, value)))
             .collect();
 
         let mut values = Vec::new();
