@@ -3,7 +3,6 @@
 use serde::{Deserialize, Serialize};
 
 use super::records::{EndRecord, ResourceUsage};
-use crate::cli::render::units::format_mib;
 use crate::model::job::JobState;
 
 pub(crate) const CONTAINER_WARNING: &str = "a container's client had to be killed, so the container may still be running; \
@@ -47,9 +46,7 @@ impl GpuOffence {
     pub fn explain(self) -> String {
         match self {
             Self::ExceededShare { used_mib, limit_mib } => format!(
-                "the job used {} of GPU memory, more than its share of {}; ask for a larger share",
-                format_mib(used_mib),
-                format_mib(limit_mib)
+                "the job used {used_mib} MiB of GPU memory, more than its share of {limit_mib} MiB; ask for a larger share"
             ),
             Self::OtherUsersGpu => {
                 "the job used a GPU that another user has reserved; ask for GPUs with --gpu, and do \
