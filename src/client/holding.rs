@@ -15,8 +15,9 @@ impl Client {
         &mut self,
         hold: HoldReservationRequest,
         job: HostedJob,
+        foreign_pids: Vec<u32>,
     ) -> Result<(HoldReservationAnswer, JobLimits), ClientError> {
-        match self.exchange(&Request::Queue(QueueRequest::Hold(hold, job)))? {
+        match self.exchange(&Request::Queue(QueueRequest::Hold(hold, job, foreign_pids)))? {
             Reply::Queue(QueueReply::Held(answer, limits)) => Ok((answer, limits)),
             other => Err(self.unexpected_reply(other)),
         }

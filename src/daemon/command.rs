@@ -10,7 +10,7 @@ use crate::cluster::session::Keyring;
 use crate::config::DaemonSettings;
 use crate::config::seeds::HostAddress;
 use crate::facts::FactSource;
-use crate::model::reservation::{QueueRequest, SubscriptionTopic};
+use crate::model::reservation::{GpuProcess, QueueRequest, SubscriptionTopic};
 use crate::model::{BackfillMessage, NetworkList, NodeId, OptionalFacts};
 use crate::scheduler::placement::pending::{AdvertisedJobs, ClientProcess, UserId};
 use crate::wire::client::Reply;
@@ -54,6 +54,8 @@ pub(super) enum ReservationOperation {
     Queue(QueueRequest),
     /// Ends the reservation with this request number.
     Release(u64),
+    /// Gives the ledger the processes of the last GPU sample. The reply has them with [`GpuProcess::came_first`] set.
+    RecordGpuProcesses(Vec<GpuProcess>),
     /// Asks to be woken when this event occurs.
     Subscribe(SubscriptionTopic),
 }

@@ -23,7 +23,7 @@ pub(super) fn simulated_uid(call: &ReservationCall) -> Option<u32> {
         return None;
     }
     let id = match &call.operation {
-        ReservationOperation::Queue(QueueRequest::Hold(_, job)) => job.id,
+        ReservationOperation::Queue(QueueRequest::Hold(_, job, _)) => job.id,
         ReservationOperation::Queue(QueueRequest::Wait(_, job, _) | QueueRequest::Claim(_, _, job, _)) => job.id,
         _ => return None,
     };

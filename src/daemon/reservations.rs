@@ -140,6 +140,10 @@ impl ReservationService {
                 endpoint.ledger.release_reservation(now, request, uid);
                 Reply::Ack
             }
+            ReservationOperation::RecordGpuProcesses(mut listed) => {
+                endpoint.ledger.record_gpu_processes(now, &mut listed, processes::is_alive);
+                Reply::GpuProcesses(listed)
+            }
             ReservationOperation::Subscribe(topic) => {
                 // The GPU sensor subscribes to requests for a sample. Request one at once if the ledger has none.
                 if topic == SubscriptionTopic::Sample && !endpoint.ledger.has_gpu_sample() {
@@ -190,9 +194,10 @@ impl ReservationService {
                 let (answer, details) = answer.unzip();
                 Some(QueueReply::Claimed(answer, details.unwrap_or_default()))
             }
-            QueueRequest::Hold(hold, job) => {
+            QueueRequest::Hold(hold, job, foreign_pids) => {
                 let owner = ReservationOwner { uid, pid, name: self.names.get(uid) };
                 let answer = answer_hold_request(endpoint, local_id, hold, owner, job);
+                endpoint.ledger.set_foreign_pids(hold.request, uid, foreign_pids);
                 let limits = JobLimits {
                     max_job_time_seconds: endpoint.ledger.limits().max_job_time_seconds,
                     gpu_memory_mib: endpoint.ledger.gpu_memory_limit_mib(hold.request),

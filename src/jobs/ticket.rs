@@ -82,8 +82,9 @@ impl ReservationTicket {
         Resources { gpus: self.count, ..self.job.resources }
     }
 
-    pub(super) fn has_cpus_or_memory(&self) -> bool {
-        self.job.resources.cpus > 0 || self.job.resources.memory_mib > 0
+    /// Whether there is a reservation to renew, or a time limit to enforce.
+    pub(super) fn needs_holder(&self) -> bool {
+        !self.resources().is_empty() || self.job.time_limit_seconds.is_some()
     }
 
     pub(super) fn time_limit_seconds(&self) -> Option<u32> {

@@ -31,10 +31,10 @@ impl ShareableGpu {
         scale(share_mib, self.offered_mib, self.nominal_mib)
     }
 
-    /// The largest share whose memory is free.
+    /// The size of the share that may use `memory_mib`.
     #[must_use]
-    pub fn largest_free_share_mib(self) -> u32 {
-        scale(self.free_mib, self.nominal_mib, self.offered_mib)
+    pub fn share_with_memory_mib(self, memory_mib: u32) -> u32 {
+        scale(memory_mib, self.nominal_mib, self.offered_mib)
     }
 
     /// Adds `gpus` to a sensor reading.

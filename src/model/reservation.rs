@@ -27,6 +27,8 @@ pub struct GpuProcess {
     pub gpu: u32,
     /// The memory that it holds on that GPU. `None` unless that is known for certain, and from a recent sample.
     pub memory_mib: Option<NonZeroU32>,
+    /// Whether it may have been on that GPU before another user reserved it. The daemon sets this.
+    pub came_first: bool,
 }
 
 /// The top 19 bits of a claim's request number.
@@ -176,8 +178,9 @@ pub enum QueueRequest {
     Wait(ProcessToken, JobRequest, WaitStatus),
     /// Requests a reservation for a job on a host.
     Claim(NodeId, Claim, JobRequest, ClaimIntent),
-    /// Takes over, renews or restores a job's reservation on this host.
-    Hold(HoldReservationRequest, HostedJob),
+    /// Takes over, renews or restores a job's reservation on this host. The holder of a share adds the ids of its
+    /// user's processes on that GPU that are not the job's.
+    Hold(HoldReservationRequest, HostedJob, Vec<u32>),
     /// Asks which GPUs of this host are reserved. Only the jobs of 3.1.0 do so.
     ReservedGpus,
 }

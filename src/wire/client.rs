@@ -471,7 +471,7 @@ fn encode_frame_into(mut out: Writer, fields: usize, kind: u64, write: impl FnOn
 /// The fields of a body after its version and type.
 pub(super) struct FrameFieldReader<'a> {
     reader: Reader<'a>,
-    count: usize,
+    pub count: usize,
 }
 
 impl<'a> FrameFieldReader<'a> {

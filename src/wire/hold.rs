@@ -67,8 +67,9 @@ pub(super) fn write_processes(out: &mut Writer, processes: &[GpuProcess]) {
     let processes = &processes[..processes.len().min(GPU_PROCESSES_MAX)];
     out.array_header(processes.len());
     for process in processes {
-        out.array_with_added_number(3, process.memory_mib.map_or(0, NonZeroU32::get), |out| {
-            [process.pid, process.uid, process.gpu].into_iter().for_each(|field| out.uint(field));
+        let memory_mib = process.memory_mib.map_or(0, NonZeroU32::get);
+        out.array_with_added_number(4, process.came_first.into(), |out| {
+            [process.pid, process.uid, process.gpu, memory_mib].into_iter().for_each(|field| out.uint(field));
         });
     }
 }
@@ -76,9 +77,20 @@ pub(super) fn write_processes(out: &mut Writer, processes: &[GpuProcess]) {
 pub(super) fn read_processes(reader: &mut Reader<'_>) -> Result<Vec<GpuProcess>, CborError> {
     let read_fields = |reader: &mut Reader<'_>| Ok((reader.uint()?, reader.uint()?, reader.uint()?));
     reader.bounded_list(PROCESS_ROWS_MAX, |reader| {
-        let ((pid, uid, gpu), memory_mib) = reader.read_array_with_added_number(3, read_fields)?;
-        Ok(GpuProcess { pid, uid, gpu, memory_mib: NonZeroU32::new(memory_mib) })
+        let count = reader.array_header()?;
+        let ((pid, uid, gpu), [memory_mib, came_first]) =
+            reader.read_elements_and_added_numbers(count, 3, read_fields)?;
+        Ok(GpuProcess { pid, uid, gpu, memory_mib: NonZeroU32::new(memory_mib), came_first: came_first != 0 })
     })
+}
+
+pub(super) fn write_pids(out: &mut Writer, pids: &[u32]) {
+    out.array_header(pids.len());
+    pids.iter().for_each(|pid| out.uint(*pid));
+}
+
+pub(super) fn read_pids(reader: &mut Reader<'_>) -> Result<Vec<u32>, CborError> {
+    reader.bounded_list(PROCESS_ROWS_MAX, Reader::uint)
 }
 
 #[cfg(test)]
@@ -122,13 +134,28 @@ mod tests {
             active_gpu_mask: 1 << 17,
             age_seconds: 9,
         };
-        let request = Request::Queue(QueueRequest::Hold(hold, default_hosted_job(JobId::from_random(1))));
+        let request = Request::Queue(QueueRequest::Hold(hold, default_hosted_job(JobId::from_random(1)), Vec::new()));
         assert!(decode_request(&encode_request(&request)[4..]).is_err());
     }
 
     #[test]
+    fn process_that_came_first_has_a_mark() {
+        let process = GpuProcess { pid: 1, uid: 2, gpu: 4, memory_mib: None, came_first: true };
+        let reply = Reply::GpuProcesses(vec![process, GpuProcess { came_first: false, ..process }]);
+        let frame = encode_reply(&reply);
+        assert!(frame.ends_with(&decode_hex("82 85 01 02 04 00 01 84 01 02 04 00")));
+        assert_eq!(decode_reply(&frame[4..]), Ok(reply));
+    }
+
+    #[test]
     fn longest_process_list_fits_in_a_request() {
-        let process = GpuProcess { pid: u32::MAX, uid: u32::MAX, gpu: 1 << 15, memory_mib: Some(NonZeroU32::MAX) };
+        let process = GpuProcess {
+            pid: u32::MAX,
+            uid: u32::MAX,
+            gpu: 1 << 15,
+            memory_mib: Some(NonZeroU32::MAX),
+            came_first: false,
+        };
         let frame = encode_request(&Request::SubmitGpuProcesses(vec![process; GPU_PROCESSES_MAX + 1]));
         assert_eq!(decode_request(&frame[4..]), Ok(Request::SubmitGpuProcesses(vec![process; GPU_PROCESSES_MAX])));
     }

@@ -66,10 +66,16 @@ pub(super) fn encode_request(request: &QueueRequest) -> Vec<u8> {
             write_job_request(out, job);
             claim::write_intent(out, *intent);
         }),
-        QueueRequest::Hold(job_hold, job) => frame(hold::HOLD_REQUEST_FIELD_COUNT + 1, request::HOLD_JOB_CODE, |out| {
-            hold::write(out, job_hold);
-            write_hosted_job(out, job);
-        }),
+        QueueRequest::Hold(job_hold, job, foreign_pids) => {
+            let has_pids = !foreign_pids.is_empty();
+            frame(hold::HOLD_REQUEST_FIELD_COUNT + 1 + usize::from(has_pids), request::HOLD_JOB_CODE, |out| {
+                hold::write(out, job_hold);
+                write_hosted_job(out, job);
+                if has_pids {
+                    hold::write_pids(out, foreign_pids);
+                }
+            })
+        }
         QueueRequest::ReservedGpus => frame(0, request::RESERVED_GPUS_CODE, |_| {}),
     }
 }
@@ -105,9 +111,15 @@ pub(super) fn decode_request(kind: u64, fields: FrameFieldReader<'_>) -> Result<
                 claim::read_intent(reader)?,
             ))
         }),
-        request::HOLD_JOB_CODE => fields.read(hold::HOLD_REQUEST_FIELD_COUNT + 1, |reader| {
-            Ok(QueueRequest::Hold(hold::read(reader)?, read_hosted_job(reader)?))
-        }),
+        request::HOLD_JOB_CODE => {
+            let has_pids = fields.count > hold::HOLD_REQUEST_FIELD_COUNT + 1;
+            fields.read(hold::HOLD_REQUEST_FIELD_COUNT + 1 + usize::from(has_pids), |reader| {
+                let job_hold = hold::read(reader)?;
+                let job = read_hosted_job(reader)?;
+                let foreign_pids = if has_pids { hold::read_pids(reader)? } else { Vec::new() };
+                Ok(QueueRequest::Hold(job_hold, job, foreign_pids))
+            })
+        }
         kind => Err(FrameError::UnknownKind(kind)),
     }
 }

@@ -125,6 +125,7 @@ pub(super) fn hold_running_jobs(client: &mut Client, host: usize, host_count: us
         client.hold_job(
             hold_request,
             HostedJob { id, label, resources, hosts, time_limit_seconds, leader_pid: std::process::id() },
+            Vec::new(),
         )?;
     }
     Ok(host_id)

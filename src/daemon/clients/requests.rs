@@ -166,7 +166,7 @@ impl RequestHandler {
             Request::Place(placements) => self.record_job_placements(now, client, &placements),
             Request::PlaceOnBest(candidates) => self.place_on_best_host(now, client, &candidates),
             Request::SubmitFacts(facts) => self.handle_submitted_facts(client.user, facts),
-            Request::SubmitGpuProcesses(processes) => self.handle_submitted_gpu_processes(now, client.user, processes),
+            Request::SubmitGpuProcesses(processes) => self.handle_submitted_gpu_processes(now, client, processes),
             Request::GpuProcesses => Reply::GpuProcesses(self.list_gpu_processes(now, client.user)),
             Request::GpuIds => Reply::GpuIds(self.gpu_ids.clone()),
             Request::MachineIdentity => match machine_identity() {
@@ -423,11 +423,22 @@ impl RequestHandler {
         processes
     }
 
-    fn handle_submitted_gpu_processes(&mut self, now: Timestamp, user: UserId, processes: Vec<GpuProcess>) -> Reply {
-        if ![self.info.daemon_user, UserId(0)].contains(&user) {
+    fn handle_submitted_gpu_processes(
+        &mut self,
+        now: Timestamp,
+        client: ClientProcess,
+        processes: Vec<GpuProcess>,
+    ) -> Reply {
+        if ![self.info.daemon_user, UserId(0)].contains(&client.user) {
             return Reply::Refused("only this host's own sensors may submit GPU processes".to_owned());
         }
-        self.gpu_processes = processes;
+
+        let operation = ReservationOperation::RecordGpuProcesses(processes.clone());
+        self.gpu_processes = match self.reservations.call_core_thread(client, operation) {
+            Reply::GpuProcesses(marked) => marked,
+            // Without the ledger's answer, any of them may have come first.
+            _ => processes.into_iter().map(|process| GpuProcess { came_first: true, ..process }).collect(),
+        };
         self.gpu_processes_received_at = now;
         Reply::Ack
     }

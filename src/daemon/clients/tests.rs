@@ -209,8 +209,9 @@ fn root_cannot_drain_over_tcp() {
 
 #[test]
 fn gpu_processes_hide_other_owners() {
-    let processes_of =
-        |users: [UserId; 2]| users.map(|UserId(uid)| GpuProcess { pid: 7, uid, gpu: 1, memory_mib: None }).to_vec();
+    let processes_of = |users: [UserId; 2]| {
+        users.map(|UserId(uid)| GpuProcess { pid: 7, uid, gpu: 1, memory_mib: None, came_first: true }).to_vec()
+    };
     let mut handler = handler();
     ask(&mut handler, ROOT, &Request::SubmitGpuProcesses(processes_of([ADA, BOB])));
 
@@ -221,7 +222,7 @@ fn gpu_processes_hide_other_owners() {
 
 #[test]
 fn old_gpu_processes_have_no_sizes() {
-    let process = GpuProcess { pid: 7, uid: ADA.0, gpu: 1, memory_mib: NonZeroU32::new(9) };
+    let process = GpuProcess { pid: 7, uid: ADA.0, gpu: 1, memory_mib: NonZeroU32::new(9), came_first: true };
     let mut handler = handler();
     let client = |user| ClientProcess { user, process: 1 };
     ask_as(&mut handler, Timestamp::ZERO, client(ROOT), &Request::SubmitGpuProcesses(vec![process]));

@@ -58,8 +58,13 @@ impl DaemonAddress {
     }
 
     /// Asks the daemon to hold the job's reservation.
-    pub fn hold(&self, request: HoldReservationRequest, job: HostedJob) -> Result<HoldReply, ClientError> {
-        let (answer, limits) = self.connect()?.hold_job(request, job)?;
+    pub fn hold(
+        &self,
+        request: HoldReservationRequest,
+        job: HostedJob,
+        foreign_pids: Vec<u32>,
+    ) -> Result<HoldReply, ClientError> {
+        let (answer, limits) = self.connect()?.hold_job(request, job, foreign_pids)?;
         Ok(HoldReply { answer, limits })
     }
 }

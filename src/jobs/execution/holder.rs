@@ -1,11 +1,11 @@
 //! The *holder*: a background process that keeps a job's GPUs, CPUs and memory reserved. It starts just before the job,
 //! and renews the reservation every second until the job's last process has ended.
 //!
-//! The holder also ends the job at its time limit, or on `USR1` or `TERM`, and watches its use of the GPUs. It lets the reservation of idle GPUs *lapse*
-//! (releases them early). If the holder is killed, its [`Standby`] takes over.
+//! The holder also ends the job at its time limit, or on `USR1` or `TERM`, and watches its use of the GPUs. It lets the
+//! reservation of idle GPUs *lapse* (releases them early). If the holder is killed, its [`Standby`] takes over.
 
 use std::env;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::ops::ControlFlow;
@@ -18,12 +18,13 @@ use std::time::Duration;
 
 use nix::fcntl::OFlag;
 use nix::sys::signal::Signal;
+use procfs::process::{Process, Stat};
 use serde::{Deserialize, Serialize};
 use signal_hook::consts::{SIGTERM, SIGUSR1};
 
 use super::ending::{self, IDLE_TIMEOUT_SIGNAL, TIME_LIMIT_SIGNAL};
 use super::gpu_locks::{JobGpuLocks, LockOutcome};
-use super::gpu_watch::{GpuAllowance, GpuUse, GpuWatch};
+use super::gpu_watch::{GpuAllowance, GpuWatch};
 use super::hold::{DaemonAddress, HoldReply};
 use super::job_pipe;
 use super::processes::JobProcesses;
@@ -53,6 +54,10 @@ const CONFIG_VAR: &str = "PEERMON_HOLDER";
 
 /// The default of `[ssh] gpu_idle_timeout`.
 const DEFAULT_IDLE_TIMEOUT: Duration = Duration::from_mins(30);
+
+/// Why a shell's program was killed, if the shell's reservation has lapsed.
+const LAPSED_SHELL_REASON: &str = "this shell's GPU reservation has lapsed, and another user has reserved the GPU; \
+    to get one again, leave the shell and start a new one with --gpu";
 
 /// The GPUs of a login can lapse while its shell is open. Those of a command can lapse only after it has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -159,6 +164,18 @@ impl ReservationHolderConfig {
         background::set_background_process_env(&mut command);
         Ok(command)
     }
+}
+
+/// The leader of the job whose holder or standby is the process `pid`.
+pub(super) fn read_leader(pid: i32) -> Option<ProcessIdentity> {
+    #[derive(Deserialize)]
+    struct Instructions {
+        leader: ProcessIdentity,
+    }
+
+    let variables = Process::new(pid).and_then(|process| process.environ()).ok()?;
+    let instructions: Instructions = serde_json::from_str(variables.get(OsStr::new(CONFIG_VAR))?.to_str()?).ok()?;
+    Some(instructions.leader)
 }
 
 /// Starts a holder for this process and its descendants, and marks `command` as part of the job.
@@ -332,6 +349,8 @@ struct ReservationHolder {
     phase: HolderPhase,
     wrong_gpu_check: WrongGpuCheck,
     gpu_watch: GpuWatch,
+    /// From the last sample. The daemon learns of them at the next renewal.
+    foreign_pids: Vec<u32>,
 }
 
 impl ReservationHolder {
@@ -340,6 +359,7 @@ impl ReservationHolder {
         Self {
             wrong_gpu_check: WrongGpuCheck::new(now, &config.ticket),
             gpu_watch: GpuWatch::default(),
+            foreign_pids: Vec::new(),
             config,
             gpu_locks,
             standby: None,
@@ -371,7 +391,9 @@ impl ReservationHolder {
             DaemonContact::Answered(address) => address.clone(),
             DaemonContact::Unanswered => DaemonAddress::from_client(&ticket.daemon.find_and_connect().ok()?.0).ok()?,
         };
-        let reply = address.hold(ticket.renewal_request(age_seconds), ticket.hosted_job(leader_pid)).ok()?;
+        let foreign_pids = self.foreign_pids.clone();
+        let reply =
+            address.hold(ticket.renewal_request(age_seconds), ticket.hosted_job(leader_pid), foreign_pids).ok()?;
 
         // Apply the host's time limit only from the daemon's first answer, so that a new limit spares running jobs.
         if matches!(daemon, DaemonContact::Unanswered) {
@@ -389,6 +411,17 @@ impl ReservationHolder {
     ///
     /// The GPUs lapse after `idle_timeout` without GPU use and without a running command.
     fn renew_and_check_gpus(&mut self, job: &JobProcesses) -> ControlFlow<()> {
+        if let GpuAllowance::Lapsed(gpus) = self.config.gpu_allowance
+            && !self.config.leader.is_running()
+        {
+            // The shell has ended. What it has left behind may be a tmux server that serves later jobs.
+            if !self.config.ticket.needs_holder() {
+                return ControlFlow::Break(());
+            }
+            self.config.gpu_allowance = GpuAllowance::Whole(gpus);
+            self.standby = None;
+        }
+
         let reply = self.renew();
         let other_users_gpus = reply.as_ref().map_or(0, |reply| reply.limits.other_users_gpus);
         let has_gpus = self.config.ticket.has_gpus();
@@ -397,9 +430,7 @@ impl ReservationHolder {
         }
 
         let gpu_processes = self.list_gpu_processes().unwrap_or_default();
-        let uses =
-            self.gpu_watch.measure(clock::now(), job, &gpu_processes, self.config.gpu_allowance, other_users_gpus);
-        uses.iter().for_each(|gpu_use| self.act_on_gpu_use(gpu_use));
+        self.enforce_gpu_allowance(job, &gpu_processes, other_users_gpus);
         if !has_gpus {
             return ControlFlow::Continue(());
         }
@@ -434,17 +465,36 @@ impl ReservationHolder {
         (are_slots_unchanged && daemon.is_on_this_machine().ok()?).then_some(processes)
     }
 
-    /// Records the use, and kills its processes if it is an offence. The supervisor and the user learn of that first,
-    /// because the job may end at once.
-    fn act_on_gpu_use(&self, gpu_use: &GpuUse) {
-        let findings = GpuFindings { peak_bytes: Some(u64::from(gpu_use.used_mib) << 20), offence: gpu_use.offence };
-        let _ = findings.add_to_file(self.config.ticket.job_id(), self.config.leader.pid);
+    /// Records the job's use of the GPUs, and kills the processes that take what is not the job's.
+    fn enforce_gpu_allowance(&mut self, job: &JobProcesses, listed: &[GpuProcess], other_users_gpus: u32) {
+        let allowance = self.config.gpu_allowance;
+        let gpu_use = self.gpu_watch.measure(clock::now(), job, listed, allowance, other_users_gpus);
+        self.foreign_pids = gpu_use.foreign_pids;
+        if let Some(mib) = gpu_use.most_mib {
+            self.record_findings(GpuFindings { peak_bytes: Some(u64::from(mib) << 20), offence: None });
+        }
 
-        let Some(offence) = gpu_use.offence else { return };
+        for (offence, processes) in gpu_use.offences {
+            if matches!(allowance, GpuAllowance::Lapsed(_)) {
+                self.kill(&processes, LAPSED_SHELL_REASON);
+            } else {
+                // The supervisor must learn of the offence first, because the job may end at once.
+                self.record_findings(GpuFindings { peak_bytes: None, offence: Some(offence) });
+                self.kill(&processes, &offence.explain());
+            }
+        }
+    }
+
+    fn record_findings(&self, findings: GpuFindings) {
+        let _ = findings.add_to_file(self.config.ticket.job_id(), self.config.leader.pid);
+    }
+
+    /// Gives the user the reason, and then kills the processes.
+    fn kill(&self, processes: &[Stat], reason: &str) {
         let names: Vec<String> =
-            gpu_use.processes.iter().map(|stat| format!("{} ({})", stat.pid, stat.comm.escape_debug())).collect();
-        let message = format!("killing process {}: {}", names.join(", "), offence.explain());
-        let processes: Vec<ProcessIdentity> = gpu_use.processes.iter().filter_map(ProcessIdentity::from_stat).collect();
+            processes.iter().map(|stat| format!("{} ({})", stat.pid, stat.comm.escape_debug())).collect();
+        let message = format!("killing process {}: {reason}", names.join(", "));
+        let processes: Vec<ProcessIdentity> = processes.iter().filter_map(ProcessIdentity::from_stat).collect();
         if self.config.leader.is_running() {
             self.write_to_job_stderr(&message);
         } else if self.config.log.is_some() {
@@ -470,7 +520,7 @@ impl ReservationHolder {
         }
     }
 
-    /// Lets the GPU reservation lapse. Breaks if there is nothing else to hold and no time limit to enforce.
+    /// Lets the GPU reservation lapse. Breaks if the holder has nothing left to do.
     ///
     /// A supervisor that still waits for the command's output is told to finish, and the CPUs and memory are then
     /// released too.
@@ -483,14 +533,16 @@ impl ReservationHolder {
         } else {
             self.config.ticket.without_gpus()
         };
-        if !remainder.has_cpus_or_memory() && remainder.time_limit_seconds().is_none() {
+        let gpus = self.config.ticket.devices;
+        let is_shell_open = self.config.control.kind == JobKind::Login && self.config.leader.is_running();
+        if !is_shell_open && !remainder.needs_holder() {
             return ControlFlow::Break(());
         }
 
         self.standby = None;
         self.release();
         self.config.ticket = remainder;
-        self.config.gpu_allowance = self.config.gpu_allowance.after_lapse();
+        self.config.gpu_allowance = if is_shell_open { GpuAllowance::Lapsed(gpus) } else { GpuAllowance::Whole(gpus) };
         self.renew();
         ControlFlow::Continue(())
     }

@@ -5,24 +5,27 @@
 //!
 //! - The process has the job's pipe open, which it inherited. Python's `subprocess` closes the pipe.
 //! - It is in the session of the *leader*, the job's first process. `setsid` leaves the session.
-//! - It has the *marker*, the reservation's number, in its environment. `env -i` drops the marker.
+//! - It has the *marker*, the reservation's number, in its environment. `env -i` drops the marker, and so does a
+//!   program that sets its title.
 
 use std::collections::BTreeSet;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{fs, process, thread};
+use std::{fs, iter, process, thread};
 
 use procfs::FromRead;
-use procfs::process::Stat;
+use procfs::process::{Process, Stat};
 
-use super::holder::LeaderKind;
+use super::holder::{self, LeaderKind};
 use super::job_pipe;
 use crate::launch::ssh::reuse::pool;
 use crate::model::job::JobId;
 use crate::os::clock;
 use crate::os::process::background::{BACKGROUND_MARKER_VAR, JOB_ID_VAR, RESERVATION_VAR};
 use crate::os::process::identity::ProcessIdentity;
+use crate::os::process::privileges;
+use crate::os::process::status::read_status;
 
 /// After the pipe has closed, the pause between checks doubles from the first value to the second.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
@@ -110,24 +113,48 @@ impl JobProcesses {
         self.select_job_processes(running_processes())
     }
 
-    /// The process with this id, if it is in that list. A process that has another job's marker is not, even if it was
-    /// started from this job's session.
-    pub fn find_member(&self, pid: u32) -> Option<Stat> {
-        let stat = self.select_job_processes(read_stat_if_running(pid.cast_signed()).into_iter()).next()?;
-        let has_other_marker =
-            has_env_variable(stat.pid, &[RESERVATION_VAR]) && !has_env_entry(stat.pid, &self.reservation_env_entry);
-        (!has_other_marker).then_some(stat)
+    /// Whether `process` is in that list, or descends from the leader or from a process in that list.
+    ///
+    /// The walk through its ancestors stops at a job that this one has submitted, at peermon's background processes,
+    /// and at another user's process.
+    pub fn is_member(&self, process: &Stat) -> bool {
+        let session = self.session();
+        let lineage = iter::successors(Some(process.clone()), |child| read_stat_if_running(child.ppid));
+
+        let mut is_connected = false;
+        let mut unmarked = Vec::new();
+        for stat in lineage.take_while(|stat| stat.starttime >= self.leader.start_time) {
+            let identity = ProcessIdentity::from_stat(&stat);
+            if identity == Some(self.leader) || has_env_entry(stat.pid, &self.reservation_env_entry) {
+                is_connected = true;
+                break;
+            }
+            if has_env_variable(stat.pid, &[RESERVATION_VAR]) || is_background_process(stat.pid) {
+                return false;
+            }
+
+            is_connected |= Some(stat.session) == session;
+            unmarked.extend(identity);
+            if !is_own_process(stat.pid) {
+                break;
+            }
+        }
+
+        // Another job's leader has no marker if it is a supervisor, or if it has set its title.
+        is_connected && (unmarked.is_empty() || !find_leaders().any(|leader| unmarked.contains(&leader)))
+    }
+
+    /// The session's id is the leader's pid. Returns `None` if another process has that pid by now.
+    fn session(&self) -> Option<i32> {
+        let is_reused = ProcessIdentity::from_pid(self.leader.pid).is_some_and(|process| process != self.leader);
+        (!is_reused).then_some(self.leader.pid.cast_signed())
     }
 
     fn select_job_processes(&self, processes: impl Iterator<Item = Stat>) -> impl Iterator<Item = Stat> {
-        let ProcessIdentity { pid, start_time } = self.leader;
-        // The session's id is the leader's pid. Ignore it if another process has that pid by now.
-        let is_leader_pid_reused = ProcessIdentity::from_pid(pid).is_some_and(|process| process != self.leader);
-        let session = (!is_leader_pid_reused).then_some(pid.cast_signed());
-
+        let session = self.session();
         // The second condition skips a supervisor, whose pid is the session's id.
         processes.filter(move |stat| {
-            stat.starttime >= start_time
+            stat.starttime >= self.leader.start_time
                 && !(self.leader_kind == LeaderKind::Supervisor && Some(stat.pid) == session)
                 && (Some(stat.session) == session || has_env_entry(stat.pid, &self.reservation_env_entry))
         })
@@ -147,6 +174,17 @@ impl JobProcesses {
         let found = find_process_trees(|stat| stat.starttime >= self.leader.start_time, is_root);
         found.iter().filter_map(ProcessIdentity::from_stat).collect()
     }
+}
+
+/// The leaders of this user's jobs, as their holders and standbys know them.
+fn find_leaders() -> impl Iterator<Item = ProcessIdentity> {
+    let holders = running_processes().filter(|stat| stat.comm.starts_with("peermon-"));
+    holders.filter_map(|stat| holder::read_leader(stat.pid))
+}
+
+fn is_own_process(pid: i32) -> bool {
+    let status = Process::new(pid).and_then(|process| read_status(&process));
+    status.is_ok_and(|status| status.ruid == privileges::current_uid())
 }
 
 /// The running candidates that descend from this process. The search stops at peermon's background processes.
@@ -238,7 +276,7 @@ fn all_pids() -> impl Iterator<Item = i32> {
 }
 
 /// Uses a single read, because system calls are most of a search's cost.
-fn read_stat_if_running(pid: i32) -> Option<Stat> {
+pub(super) fn read_stat_if_running(pid: i32) -> Option<Stat> {
     let mut buffer = [0; STAT_BYTES_MAX];
     let len = fs::File::open(format!("/proc/{pid}/stat")).ok()?.read(&mut buffer).ok()?;
     Stat::from_read(&buffer[..len]).ok().filter(|stat| ProcessIdentity::from_stat(stat).is_some())

@@ -223,7 +223,7 @@ fn try_hold_reservation(ticket: &ReservationTicket) -> Result<InitialHoldResult,
     let daemon = DaemonAddress::from_client(&client)?;
     let mut gpu_ids = if ticket.has_gpus() { client.gpu_ids()? } else { Vec::new() };
 
-    let reply = daemon.hold(ticket.hold_request(), ticket.hosted_job(process::id()))?;
+    let reply = daemon.hold(ticket.hold_request(), ticket.hosted_job(process::id()), Vec::new())?;
     let gpu_mask = match reply.answer {
         HoldReservationAnswer::Held { devices, .. } => devices,
         HoldReservationAnswer::NotReady => return Err(TakeoverError::NoSample),

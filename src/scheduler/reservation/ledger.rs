@@ -9,6 +9,7 @@
 
 mod claims;
 mod credit;
+mod gpu_processes;
 mod gpu_shares;
 mod grant;
 mod holds;
@@ -26,6 +27,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use credit::GpuTimeCredits;
+use gpu_processes::GpuProcesses;
 use grant::Grant;
 pub use grant::ReservationOwner;
 use measurements::Measurements;
@@ -72,6 +74,7 @@ pub struct ReservationLedger {
     limits: HostLimits,
     shares_user_names: bool,
     measured: Measurements,
+    gpu_processes: GpuProcesses,
     needs_sample: bool,
     started_at: Timestamp,
     updated_at: Timestamp,
@@ -100,6 +103,7 @@ impl ReservationLedger {
             limits: HostLimits::default(),
             shares_user_names: true,
             measured: Measurements::default(),
+            gpu_processes: GpuProcesses::default(),
             needs_sample: false,
             started_at: now,
             updated_at: now,
@@ -139,6 +143,7 @@ impl ReservationLedger {
     pub fn record_gpu_sample(&mut self, now: Timestamp, (installed_gpu_mask, idle_gpu_mask): (u32, u32)) {
         self.advance(now);
         self.measured.record_gpus(now, installed_gpu_mask, idle_gpu_mask);
+        self.gpu_processes.record_jobs_at_sample(self.gpu_jobs().collect());
         self.needs_sample = false;
         for grant in self.grants.iter_mut().filter(|grant| grant.devices & installed_gpu_mask & !idle_gpu_mask != 0) {
             grant.last_busy_at = Some(now);

@@ -105,7 +105,7 @@ pub fn compute_processes(machine: &LocalMachine, gpus: &Gpus) -> Vec<GpuProcess>
             let Ok(directory) = fs::metadata(machine.proc.join(pid.to_string())) else { continue };
             let memory_bytes = memory_bytes.filter(|_| are_ids_reliable);
             let memory_mib = memory_bytes.and_then(|bytes| NonZeroU32::new(u32::try_from(bytes >> 20).ok()?));
-            processes.push(GpuProcess { pid, uid: directory.uid(), gpu: 1 << slot, memory_mib });
+            processes.push(GpuProcess { pid, uid: directory.uid(), gpu: 1 << slot, memory_mib, came_first: false });
         }
     }
     processes.sort_by_key(|process| Reverse(process.memory_mib));

@@ -87,7 +87,11 @@ fn queue_request_encoding_is_stable() {
             format!("8a 01 181b 46 000000000001 1bb478f00000005007 03 02 f5 {JOB_HEX} f5 f4"),
         ),
         (
-            Request::Queue(QueueRequest::Hold(hold, held)),
+            Request::Queue(QueueRequest::Hold(hold, held.clone(), vec![8, 9])),
+            "8a 01 181c 46 000000000001 02 00 00 1a00010000 09 88 01 62c3bc 02 03 04 05 06 07 82 08 09".to_owned(),
+        ),
+        (
+            Request::Queue(QueueRequest::Hold(hold, held, Vec::new())),
             "89 01 181c 46 000000000001 02 00 00 1a00010000 09 88 01 62c3bc 02 03 04 05 06 07".to_owned(),
         ),
     ] {

@@ -120,7 +120,7 @@ fn hold_without_a_claim_is_listed_as_a_job() {
         HoldReservationRequest { host, request, acceptable_gpus: 1, count: 1, active_gpu_mask: 1, age_seconds: 60 };
     let own = format!(r#""user_names":["{}"]"#, processes::user_name(privileges::current_uid()));
     cluster.hosts[0].wait_until("gpus --json", |stdout| {
-        exchange(&cluster.hosts[1], &Request::Queue(QueueRequest::Hold(hold, plain_job())));
+        exchange(&cluster.hosts[1], &Request::Queue(QueueRequest::Hold(hold, plain_job(), Vec::new())));
         stdout.matches(&own).count() == 1
     });
     let user = processes::user_name(privileges::current_uid());
@@ -148,7 +148,7 @@ fn holder_is_published_only_if_shared() {
         // The daemon looks the name up in the background.
         let own_name = format!(r#""user":"{}""#, processes::user_name(privileges::current_uid()));
         host.wait_until("jobs --json", |stdout| {
-            exchange(&host, &Request::Queue(QueueRequest::Hold(hold, plain_job())));
+            exchange(&host, &Request::Queue(QueueRequest::Hold(hold, plain_job(), Vec::new())));
             stdout.contains(&own_name)
         });
 
@@ -160,7 +160,7 @@ fn holder_is_published_only_if_shared() {
 
         let gpu = eventually(|| {
             let hold = HoldReservationRequest { request: 8, active_gpu_mask: 1, ..hold };
-            exchange(&host, &Request::Queue(QueueRequest::Hold(hold, plain_job())));
+            exchange(&host, &Request::Queue(QueueRequest::Hold(hold, plain_job(), Vec::new())));
             let table = host.client().hosts().unwrap();
             let gpus = Gpus::from_host_including_unusable(&table.hosts[0]).unwrap_or_default();
             gpus.list.into_iter().find(|gpu| gpu.reserved).ok_or("no GPU is reserved".to_owned())

@@ -1,8 +1,8 @@
 //! Decides which GPUs take further *GPU shares*: reservations of a part of one GPU's memory.
 //!
-//! A GPU with at least one share is *shared*, and no longer free. What it has left for further shares is its *room*. A
-//! shared GPU has no room while another request has the first right to it, so that an endless sweep of shares cannot
-//! keep a job from a whole GPU.
+//! A GPU with at least one share is *shared*, and no longer free. What its shares and other programs leave for further
+//! shares is its *room*. That room is *kept* while another request has the first right to the GPU, so that an endless
+//! sweep of shares cannot keep a job from a whole GPU.
 
 use super::ReservationLedger;
 use super::grant::Grant;
@@ -18,11 +18,12 @@ struct Room {
     /// The largest share that fits.
     left_mib: u32,
     share_count: usize,
+    is_kept: bool,
 }
 
 impl Room {
     fn of_free_gpu(gpu: ShareableGpu) -> Self {
-        Self { gpu: gpu.gpu, left_mib: gpu.nominal_mib, share_count: 0 }
+        Self { gpu: gpu.gpu, left_mib: gpu.nominal_mib, share_count: 0, is_kept: false }
     }
 
     fn with_share(self, share_mib: u32) -> Self {
@@ -43,7 +44,12 @@ pub(super) struct Rooms(Vec<Room>);
 impl Rooms {
     /// The mask of the shared GPUs on which `demand` fits.
     pub fn gpus_that_fit(&self, demand: &Demand) -> u32 {
-        self.0.iter().filter(|room| room.fits(demand)).map(|room| room.gpu).sum()
+        self.0.iter().filter(|room| !room.is_kept && room.fits(demand)).map(|room| room.gpu).sum()
+    }
+
+    /// The rooms as they would be if none were kept for another request.
+    pub fn with_none_kept(&self) -> Self {
+        Self(self.0.iter().map(|room| Room { is_kept: false, ..*room }).collect())
     }
 
     /// What `demand` may choose from: the shared GPUs on which it fits or, if there is none, the free GPUs of `pool`.
@@ -64,7 +70,7 @@ impl Rooms {
 
     /// The largest share that fits on `gpu`.
     pub fn left_mib(&self, gpu: u32) -> u32 {
-        self.0.iter().find(|room| room.gpu == gpu).map_or(0, |room| room.left_mib)
+        self.0.iter().find(|room| room.gpu == gpu && !room.is_kept).map_or(0, |room| room.left_mib)
     }
 }
 
@@ -88,18 +94,22 @@ impl ReservationLedger {
 
     /// The rooms that the grants leave, on the assumption that `idle_gpu_mask` are idle.
     pub(super) fn free_rooms(&self, now: Timestamp, idle_gpu_mask: u32) -> Rooms {
-        let open_gpu_mask = self.shared_gpus() & !self.measured.other_network_locks.awaited_gpu_mask;
-        let open_gpus = self.measured.shareable_gpus.iter().filter(|gpu| gpu.gpu & open_gpu_mask != 0);
+        let shared_gpu_mask = self.shared_gpus();
+        let shared_gpus = self.measured.shareable_gpus.iter().filter(|gpu| gpu.gpu & shared_gpu_mask != 0);
+        Rooms(shared_gpus.map(|gpu| self.room_on(now, *gpu, idle_gpu_mask)).collect())
+    }
 
-        let room_on = |gpu: &ShareableGpu| {
-            let shares = self.shares_on(gpu.gpu);
-            let mut room = shares.fold(Room::of_free_gpu(*gpu), |room, grant| room.with_share(grant.gpu_share_mib));
-            if gpu.gpu & idle_gpu_mask == 0 {
-                room.left_mib = room.left_mib.min(gpu.largest_free_share_mib());
-            }
-            room
-        };
-        Rooms(open_gpus.map(room_on).filter(|room| !self.is_owed_to_another_request(now, *room)).collect())
+    fn room_on(&self, now: Timestamp, gpu: ShareableGpu, idle_gpu_mask: u32) -> Room {
+        let shares = self.shares_on(gpu.gpu);
+        let mut room = shares.fold(Room::of_free_gpu(gpu), |room, grant| room.with_share(grant.gpu_share_mib));
+        if gpu.gpu & idle_gpu_mask == 0 {
+            let outsiders_mib = gpu.share_with_memory_mib(self.gpu_processes.outsiders_mib(gpu.gpu));
+            // The free memory also reflects the programs whose owner or size is unknown.
+            room.left_mib = room.left_mib.saturating_sub(outsiders_mib).min(gpu.share_with_memory_mib(gpu.free_mib));
+        }
+
+        let is_awaited_by_other_network = gpu.gpu & self.measured.other_network_locks.awaited_gpu_mask != 0;
+        Room { is_kept: is_awaited_by_other_network || self.is_owed_to_another_request(now, room), ..room }
     }
 
     /// Whether the GPU, if its shares ended now, would go first to a request that does not fit beside them.

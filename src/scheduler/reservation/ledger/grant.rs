@@ -49,6 +49,8 @@ pub(super) struct Holder {
     pub job: HostedJob,
     pub processes: Vec<u32>,
     pub arrived_at: Timestamp,
+    /// The owner's processes on the GPU of its share that are not the job's, at the last renewal.
+    pub foreign_pids: Vec<u32>,
 }
 
 impl Grant {

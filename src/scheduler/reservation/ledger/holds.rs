@@ -257,6 +257,7 @@ impl ReservationLedger {
             job: job.clone(),
             processes: Vec::new(),
             arrived_at: now,
+            foreign_pids: Vec::new(),
         });
         if holder.owner.uid != owner.uid {
             return HoldReservationAnswer::Unavailable;

@@ -110,6 +110,20 @@ pub(super) struct Plan {
     pub remaining_rooms: Rooms,
 }
 
+impl Plan {
+    /// Why `demand` does not fit after the planned requests. The reason names a resource only if the host lacks it even
+    /// without them.
+    fn explain_shortage(&self, demand: &Demand) -> WaitReason {
+        if let Some(reason) = self.free_rooms.with_none_kept().pool_for(demand, self.free).shortage_reason(demand) {
+            return reason;
+        }
+
+        let needs_kept_room = self.free_rooms.pool_for(demand, self.free).lacks_devices(demand);
+        let is_set_aside = needs_kept_room || self.allotments.iter().any(|(_, allotment)| allotment.is_set_aside);
+        if is_set_aside { WaitReason::SetAside } else { WaitReason::EarlierJobs }
+    }
+}
+
 impl ReservationLedger {
     /// Plans on the assumption that `idle_gpu_mask` are idle.
     pub(super) fn make_plan(&self, now: Timestamp, idle_gpu_mask: u32) -> Plan {
@@ -175,13 +189,7 @@ impl ReservationLedger {
         };
         let available = plan.remaining_rooms.pool_for(demand, plan.remaining);
 
-        // The reason names a resource only if the host lacks it even without the earlier requests.
-        let wait_reason = available.shortage_reason(demand).map(|_| {
-            plan.free_rooms.pool_for(demand, plan.free).shortage_reason(demand).unwrap_or_else(|| {
-                let is_set_aside = plan.allotments.iter().any(|(_, allotment)| allotment.is_set_aside);
-                if is_set_aside { WaitReason::SetAside } else { WaitReason::EarlierJobs }
-            })
-        });
+        let wait_reason = available.shortage_reason(demand).map(|_| plan.explain_shortage(demand));
 
         // A request that can start always withholds its part. Withholding for any other request keeps resources idle,
         // so it needs the permission of `may_set_aside_for`.

@@ -5,7 +5,7 @@
 //! contain the bit of the job slot, which is not a GPU; `& ALL_GPUS_MASK` removes it.
 
 use super::ReservationLedger;
-use super::grant::{Grant, ReservationOwner};
+use super::grant::ReservationOwner;
 use super::plan::Pool;
 use super::request::{ALL_GPUS_MASK, Demand};
 use crate::facts::GpuReservation;
@@ -57,10 +57,14 @@ impl ReservationLedger {
     /// The GPUs on which a job of any user but `uid` has a reservation, in any network on the machine.
     #[must_use]
     pub fn gpus_held_by_others(&self, uid: u32) -> u32 {
-        let grants = self.grants.iter().filter(|grant| grant.holder.is_some() && !grant.is_held_by(uid));
-        let other_network_jobs = self.measured.other_network_locks.jobs.iter().filter(|(owner, _)| *owner != uid);
-        let masks = grants.map(Grant::gpu_mask).chain(other_network_jobs.map(|(_, gpu_mask)| *gpu_mask));
-        masks.fold(0, |all, gpu_mask| all | gpu_mask)
+        self.gpu_jobs().filter(|(owner, _)| *owner != uid).fold(0, |all, (_, gpu_mask)| all | gpu_mask)
+    }
+
+    /// The uid and the GPU mask of each running job that has GPUs, in any network on the machine.
+    pub(super) fn gpu_jobs(&self) -> impl Iterator<Item = (u32, u32)> {
+        let gpu_grants = self.grants.iter().filter(|grant| grant.gpu_mask() != 0);
+        let own_jobs = gpu_grants.filter_map(|grant| Some((grant.holder.as_ref()?.owner.uid, grant.gpu_mask())));
+        own_jobs.chain(self.measured.other_network_locks.jobs.iter().copied())
     }
 
     /// The GPUs that this network or another one on the machine has reserved.

@@ -27,6 +27,26 @@ fn whole_job_ends_a_sweep_of_shares() {
 }
 
 #[test]
+fn other_users_outsider_takes_room() {
+    run("start_gpu_lab nvml 1; outsider_takes_room bob");
+}
+
+#[test]
+fn own_outsider_takes_room() {
+    run("start_gpu_lab nvml 1; outsider_takes_room ada");
+}
+
+#[test]
+fn shares_and_root_take_no_further_room() {
+    run("start_gpu_lab nvml 1; shares_and_root_take_no_further_room");
+}
+
+#[test]
+fn cap_joins_pytorch_options() {
+    run("start_gpu_lab nvml 1; cap_joins_pytorch_options");
+}
+
+#[test]
 fn frameworks_are_capped() {
     run("start_gpu_lab nvml 1; frameworks_are_capped");
 }
@@ -41,6 +61,26 @@ fn job_that_exceeds_its_share_is_killed() {
 #[test]
 fn job_on_another_users_gpu_is_killed() {
     run("start_gpu_lab nvml 3; job_on_another_users_gpu_is_killed");
+}
+
+#[test]
+fn only_the_latecomer_is_killed() {
+    run("start_gpu_lab nvml 1; only_the_latecomer_is_killed");
+}
+
+#[test]
+fn lapsed_job_shell_has_no_gpu() {
+    run("start_gpu_lab nvml 1; lapsed_shell_has_no_gpu peermon run --gpu 1 -t");
+}
+
+#[test]
+fn lapsed_login_has_no_gpu() {
+    run("start_gpu_lab nvml 1; lapsed_shell_has_no_gpu smarterSSH --gpu 1");
+}
+
+#[test]
+fn descendants_count_whatever_their_title() {
+    run("start_gpu_lab nvml 1; descendants_count_whatever_their_title");
 }
 
 #[test]

@@ -102,6 +102,7 @@ whole_job_ends_a_sweep_of_shares() {
 
     touch "finish.${jobs[0]}"
     ada wait "${jobs[0]}"
+    eventually shows 'set aside for another job' ada jobs
     sleep 3
     allocated 2
     touch "finish.${jobs[1]}"
@@ -112,15 +113,42 @@ whole_job_ends_a_sweep_of_shares() {
     eventually allocated 5
 }
 
+# outsider_takes_room USER: that user runs a program beside Ada's shares, without peermon.
+outsider_takes_room() {
+    ada run --detach --gpu share:2G -- ./allocate 100
+    eventually allocated 1
+    as "$1" env PEERMON_JOB_ID=outsider ./allocate 61440 0 &
+    eventually shows 'shared, 18G left' bob gpus
+
+    # These jobs have not taken their memory yet.
+    for _ in {1..5}; do ada run --detach --gpu share:8G -- sleep 300; done
+    eventually running 3
+    eventually shows 'no room on a GPU' ada jobs
+    sleep 3
+    running 3
+
+    touch finish.outsider
+    eventually running 6
+}
+
+shares_and_root_take_no_further_room() {
+    for _ in {1..7}; do ada run --detach --gpu share:10G -- ./allocate 5000; done
+    PEERMON_JOB_ID=container ./allocate 5000 0 &
+    eventually allocated 8
+    sleep 4
+    ada run --gpu share:10G --no-wait -- true
+}
+
 frameworks_are_capped() {
-    local names='^(PYTORCH|XLA|TF_|PEERMON_GPU_FRACTION)'
+    local names='^(CUPY|PYTORCH|XLA|TF_|PEERMON_GPU_FRACTION)'
     same "$(ada run --gpu share:9G -- env | grep -E "$names" | sort | xargs)" \
-        "$(echo PEERMON_GPU_FRACTION=0.1000 PYTORCH_ALLOC_CONF=per_process_memory_fraction:0.1000 \
+        "$(echo CUPY_GPU_MEMORY_LIMIT=$((8 << 30)) PEERMON_GPU_FRACTION=0.1000 \
+            PYTORCH_ALLOC_CONF=per_process_memory_fraction:0.1000 \
             TF_FORCE_GPU_ALLOW_GROWTH=true XLA_PYTHON_CLIENT_{MEM_FRACTION=0.1000,PREALLOCATE=false})"
 
     local own=(PYTORCH_CUDA_ALLOC_CONF=a TF_FORCE_GPU_ALLOW_GROWTH=b XLA_CLIENT_MEM_FRACTION=c XLA_PYTHON_CLIENT_PREALLOCATE=d)
-    same "$(ada run --gpu share:9G "${own[@]/#/--env=}" -- env | grep -E "$names" | sort | xargs)" \
-        "PEERMON_GPU_FRACTION=0.1000 ${own[*]}"
+    same "$(ada run --gpu share:9G --env CUPY_GPU_MEMORY_LIMIT=5% "${own[@]/#/--env=}" -- env | grep -E "$names" | sort | xargs)" \
+        "CUPY_GPU_MEMORY_LIMIT=5% PEERMON_GPU_FRACTION=0.1000 ${own[*]}"
 
     same "$(ada run --gpu share:9G -- printenv APPTAINERENV_XLA_PYTHON_CLIENT_MEM_FRACTION)" 0.1000
 
@@ -131,6 +159,15 @@ frameworks_are_capped() {
         per_process_memory_fraction:0.2000
 }
 
+cap_joins_pytorch_options() {
+    local own=expandable_segments:True
+    options() { ada run --gpu share:9G --env "PYTORCH_ALLOC_CONF=$1" -- "${@:2}" printenv PYTORCH_ALLOC_CONF; }
+    same "$(options $own)" $own,per_process_memory_fraction:0.1000
+    same "$(options per_process_memory_fraction:0.05)" per_process_memory_fraction:0.05
+    same "$(options $own peermon run -p 1 --)" $own
+    same "$(options $own peermon run -p 1 --gpu share:17G --)" $own,per_process_memory_fraction:0.2000
+}
+
 job_that_exceeds_its_share_is_killed() {
     local neighbour greedy
     neighbour=$(bob run --detach --gpu share:8G -- ./allocate 8192)
@@ -138,7 +175,7 @@ job_that_exceeds_its_share_is_killed() {
 
     exits 137 '' ada wait "$greedy"
     same "$(detail REASON ada jobs "$greedy")" \
-        'the job used 9.8 GiB of GPU memory, more than its share of 8.0 GiB; ask for a larger share'
+        'the job used 10000 MiB of GPU memory, more than its share of 8192 MiB; ask for a larger share'
     shows 'killing process .*allocate.*more than its share' ada logs "$greedy"
     shows 'the rest goes on' ada logs "$greedy"
     same "$(detail STATE bob jobs "$neighbour")" running
@@ -165,6 +202,66 @@ job_on_another_users_gpu_is_killed() {
     grep -q 'Remove the line that sets CUDA_VISIBLE_DEVICES' warning
     ada wait "${jobs[@]}"
     bob run --env DURATION=14 -- sh -c "$stray"
+}
+
+only_the_latecomer_is_killed() {
+    local early
+    ada run --detach --gpu share:8G -- ./allocate 3000
+    eventually allocated 1
+    early=$(ada run --detach -- sh -c './allocate 3000 0 & until [ -e more ]; do sleep 0.2; done
+        ./allocate 3000 0; echo "second $?"; wait $!; echo "first $?"')
+    eventually allocated 2
+
+    bob run --detach --gpu share:8G -- ./allocate 3000
+    eventually allocated 3
+    sleep 5
+    omits killing ada logs "$early"
+
+    # A further grant pardons nobody.
+    touch more
+    eventually allocated 4
+    bob run --detach --gpu share:8G -- ./allocate 3000
+    eventually shows 'second 137' ada logs "$early"
+    touch finish
+    eventually shows 'first 0' ada logs "$early"
+}
+
+# lapsed_shell_has_no_gpu COMMAND...: the command opens a shell with a GPU.
+lapsed_shell_has_no_gpu() {
+    as ada mkdir -p ~ada/.config/peermon
+    printf '[ssh]\ngpu_idle_timeout = "2s"\n' >~ada/.config/peermon/peermon.toml
+    mkfifo keys
+    on 1 as ada script -qefc "$*" screen <keys &
+    exec 3>keys
+    eventually grep -qs 'has lapsed after' screen
+
+    local owner holder
+    holder=$(pgrep -u ada -x peermon-hold)
+    owner=$(bob run --detach --gpu 1 -- ./allocate 40960)
+    # The first sample after Bob's arrival is over.
+    eventually shows ' 40.0/80.0 GiB' bob gpus
+    echo "cd '$PWD'; ./allocate 15000; echo status \$?" >&3
+    eventually grep -q 'status 137' screen
+    grep -q 'killing process .* has lapsed, .* --gpu' screen
+    same "$(detail STATE bob jobs "$owner")" running
+
+    # What the shell leaves behind does not keep its holder.
+    echo 'nohup sleep 300 >/dev/null 2>&1 & exit 0' >&3
+    wait $!
+    eventually ended "$holder"
+}
+
+# A program that sets its title loses its environment, as with `env -i`.
+descendants_count_whatever_their_title() {
+    exits 137 'more than its share' ada run --gpu share:2G -- sh -c 'setsid -w env -i DURATION=30 ./allocate 3000 0; exit'
+    exits 137 '' on 1 as ada script -qec 'peermon run --gpu share:2G -t -- env -i DURATION=30 ./allocate 3000 0' screen \
+        < <(sleep 60)
+    grep -q 'more than its share' screen
+
+    # Without ssh, a job that the share submits is its descendant too.
+    local program='exec env -i DURATION=7 "$0/allocate" 9000 0'
+    ada run --gpu share:2G -- peermon run -p 3 --gpu share:9G -- sh -c "$program" "$PWD"
+    ada run --gpu share:2G -- sh -c 'smarterSSH -p 3 --gpu share:9G -- "$0"; exit' "${program/\$0/$PWD}"
 }
 
 nothing_is_killed_on_a_guess() {

@@ -1,4 +1,7 @@
+use std::num::NonZeroU32;
+
 use super::*;
+use crate::model::reservation::GpuProcess;
 
 const GIB: u32 = 1_024;
 
@@ -27,6 +30,90 @@ fn start(job: &TestJob, ledger: &mut ReservationLedger, second: u64) -> u32 {
 
 fn left_gib(ledger: &ReservationLedger) -> Option<u32> {
     ledger.reservations().next()?.share_left_mib.map(|mib| mib / GIB)
+}
+
+/// The account of every test job's holder.
+const HOLDER_UID: u32 = 1_000;
+const OTHER_UID: u32 = 2_000;
+
+/// Records a sample of one card with these processes: pid, uid and GiB. Returns the ids of those that came first.
+fn sample_processes(ledger: &mut ReservationLedger, second: u64, listed: &[(u32, u32, u32)]) -> Vec<u32> {
+    let to_process = |&(pid, uid, gib): &(u32, u32, u32)| GpuProcess {
+        pid,
+        uid,
+        gpu: 1,
+        memory_mib: NonZeroU32::new(gib * GIB),
+        came_first: false,
+    };
+    let mut processes: Vec<GpuProcess> = listed.iter().map(to_process).collect();
+    let used_mib: u32 = listed.iter().map(|(.., gib)| gib * GIB).sum();
+
+    ledger.set_shareable_gpus(vec![ShareableGpu { offered_mib: 80 * GIB, free_mib: 80 * GIB - used_mib, ..card(0) }]);
+    ledger.record_gpu_sample(at_seconds(second), (1, listed.is_empty().into()));
+    ledger.record_gpu_processes(at_seconds(second), &mut processes, |_| true);
+    processes.iter().filter(|process| process.came_first).map(|process| process.pid).collect()
+}
+
+#[test]
+fn outsider_reduces_the_room_unless_it_is_roots() {
+    for (uid, expected) in [(OTHER_UID, 40), (0, 48)] {
+        let mut ledger = ledger_with_cards(1);
+        start(&share("ada", 0, 32), &mut ledger, 0);
+        sample_processes(&mut ledger, 1, &[(50, uid, 8)]);
+        assert_eq!(left_gib(&ledger), Some(expected));
+        sample_processes(&mut ledger, 2, &[]);
+        assert_eq!(left_gib(&ledger), Some(48));
+    }
+}
+
+#[test]
+fn own_process_counts_once_all_older_shares_deny_it() {
+    let mut ledger = ledger_with_cards(1);
+    let older = [share("ada", 0, 16), share("ada", 1, 16)];
+    older.iter().for_each(|job| assert_eq!(start(job, &mut ledger, 0), 1));
+
+    for (second, job) in (1..).zip(&older) {
+        sample_processes(&mut ledger, second, &[(50, HOLDER_UID, 8)]);
+        assert_eq!(left_gib(&ledger), Some(48));
+        ledger.set_foreign_pids(job.claim.request.encode(), HOLDER_UID, vec![50]);
+    }
+
+    start(&share("ada", 2, 16), &mut ledger, 3);
+    sample_processes(&mut ledger, 3, &[(50, HOLDER_UID, 8)]);
+    assert_eq!(left_gib(&ledger), Some(24));
+}
+
+#[test]
+fn process_of_an_ended_share_delays_nothing() {
+    let mut ledger = ledger_with_cards(1);
+    let first = share("ada", 0, 40);
+    start(&first, &mut ledger, 0);
+    sample_processes(&mut ledger, 1, &[(50, HOLDER_UID, 8)]);
+    start(&share("ada", 1, 40), &mut ledger, 2);
+
+    first.end(&mut ledger, 3);
+    assert_eq!(start(&share("ada", 2, 40), &mut ledger, 3), 1);
+}
+
+#[test]
+fn processes_come_first_until_the_sample_after_an_arrival() {
+    let mut ledger = ledger_with_cards(1);
+    let listed = [50, 51, 52].map(|pid| (pid, OTHER_UID, 1));
+    let colleague = share("ada", 0, 8);
+    assert_eq!(colleague.ask(&mut ledger, 0).0, Given(1));
+    assert_eq!(sample_processes(&mut ledger, 1, &listed[..1]), [50]);
+
+    colleague.hold(&mut ledger, 2, 0, 0);
+    assert_eq!(sample_processes(&mut ledger, 3, &listed[..2]), [50, 51]);
+
+    // Neither a sample that omits them nor a further grant changes that.
+    sample_processes(&mut ledger, 4, &[]);
+    let further = share("bob", 1, 8);
+    start(&further, &mut ledger, 5);
+    assert_eq!(sample_processes(&mut ledger, 6, &listed), [50, 51]);
+
+    [colleague, further].iter().for_each(|job| job.end(&mut ledger, 7));
+    assert_eq!(sample_processes(&mut ledger, 8, &listed), [50, 51, 52]);
 }
 
 #[test]
@@ -91,6 +178,8 @@ fn gpu_drains_for_the_request_that_comes_first() {
         start(&running, &mut ledger, 0);
         assert_eq!([start(&rival, &mut ledger, 5), start(&next, &mut ledger, 5)], [0, 0]);
         assert_eq!(left_gib(&ledger), Some(0));
+        assert_eq!(rival.reason(&mut ledger, 5), Some(WaitReason::Gpus));
+        assert_eq!(next.reason(&mut ledger, 5), Some(WaitReason::SetAside));
 
         running.end(&mut ledger, 6);
         assert_eq!([start(&next, &mut ledger, 6), start(&rival, &mut ledger, 6)], [0, 1]);
