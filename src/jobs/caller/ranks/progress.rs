@@ -52,8 +52,8 @@ pub(super) struct RankProgress {
     stop: Option<StopOrigin>,
     /// The first signal that the caller has received.
     signal: Option<Signal>,
-    /// Failures that explain the others, the latest last.
-    causes: Vec<(usize, JobOutcome)>,
+    /// The signal, if it is the job's outcome.
+    cancellation: Option<Signal>,
     /// In the order of their arrival.
     failures: Vec<(usize, JobOutcome)>,
 }
@@ -71,6 +71,28 @@ enum StopOrigin {
     Host(usize),
 }
 
+/// Which failure is the job's outcome: the first in this order, and among equals the first to arrive. A host reports
+/// the first two only if no stop had reached it before, so they are never the consequence of a stop.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Precedence {
+    TimeLimit,
+    Shutdown,
+    /// The host has begun to stop the job unasked.
+    StoppingHost,
+    Other,
+}
+
+impl Precedence {
+    fn of(rank: usize, outcome: &JobOutcome, stop: Option<StopOrigin>) -> Self {
+        match outcome {
+            JobOutcome::Ended(JobEnd::TimeLimit) => Self::TimeLimit,
+            JobOutcome::RanksStopped => Self::Shutdown,
+            _ if stop == Some(StopOrigin::Host(rank)) => Self::StoppingHost,
+            _ => Self::Other,
+        }
+    }
+}
+
 impl RankProgress {
     pub fn new(kind: JobKind, rank_count: usize) -> Self {
         Self {
@@ -81,7 +103,7 @@ impl RankProgress {
             has_started: false,
             stop: None,
             signal: None,
-            causes: Vec::new(),
+            cancellation: None,
             failures: Vec::new(),
         }
     }
@@ -97,7 +119,12 @@ impl RankProgress {
 
     /// The failures, of which the first is the job's outcome, or rank 0's success if there are none.
     pub fn into_outcomes(self) -> Vec<(usize, JobOutcome)> {
-        let mut outcomes: Vec<_> = self.causes.into_iter().rev().chain(self.failures).collect();
+        let mut outcomes = self.failures;
+        outcomes.sort_by_key(|(rank, outcome)| Precedence::of(*rank, outcome, self.stop));
+
+        if let Some(signal) = self.cancellation {
+            outcomes.insert(0, (0, JobOutcome::Cancelled(signal)));
+        }
         if outcomes.is_empty() {
             outcomes.push((0, JobOutcome::Ended(JobEnd::Exited(0))));
         }
@@ -125,7 +152,7 @@ impl RankProgress {
                 self.signal.get_or_insert(signal);
                 self.stop_all_ranks(signal, out);
                 if !self.are_all_ready() {
-                    self.causes.push((0, JobOutcome::Cancelled(signal)));
+                    self.cancellation = Some(signal);
                 }
             }
             Event::StopStep(rank, step) => {
@@ -153,9 +180,9 @@ impl RankProgress {
         match outcome {
             // `mpirun` may exit with 0 although the signal has stopped its ranks.
             JobOutcome::Ended(JobEnd::Exited(0) | JobEnd::Signalled(SIGTERM))
-                if is_mpi_command && let Some(signal) = self.signal =>
+                if is_mpi_command && self.signal.is_some() =>
             {
-                self.causes.push((0, JobOutcome::Cancelled(signal)));
+                self.cancellation = self.signal;
             }
             JobOutcome::Ended(JobEnd::Exited(0)) if is_mpi_command && self.stop.is_none() => {
                 self.stop = Some(StopOrigin::Caller);
@@ -164,11 +191,6 @@ impl RankProgress {
             JobOutcome::Ended(JobEnd::Exited(0)) => {}
             // 3.1.0 reports the ordinary stop in this way.
             JobOutcome::Ended(JobEnd::Signalled(SIGTERM)) if is_stopped_helper => {}
-            JobOutcome::Ended(JobEnd::TimeLimit) | JobOutcome::RanksStopped if is_stopped_helper => {
-                self.causes.push((rank, outcome));
-            }
-            _ if is_stopped_helper && self.stop == Some(StopOrigin::Host(rank)) => self.causes.push((rank, outcome)),
-            _ if is_stopped_helper => self.failures.push((rank, outcome)),
             // These two outcomes would tell the user that nothing ran. After the start, other ranks may have run.
             JobOutcome::Interrupted | JobOutcome::StaleConnection if self.has_started => {
                 self.handle_failure(rank, JobOutcome::Disconnected, out);

@@ -253,6 +253,25 @@ proptest! {
         }
     }
 
+    /// A command that answers the signal with a failure of its own keeps that status, as on one host.
+    #[test]
+    fn signal_wins_over_what_it_does_to_mpi(scenario in scenarios()) {
+        let stopped_end = scenario.hosts[0].1.clone();
+        let run = simulate(&Scenario { kind: JobKind::Mpi, ..scenario });
+        let is_ended_by_stop =
+            run.hosts[0].met_fate.is_none() && matches!(stopped_end, JobEnd::Exited(0) | JobEnd::Signalled(SIGTERM));
+        if run.has_started && run.was_signalled_before_command_end && is_ended_by_stop {
+            prop_assert!(matches!(run.outcome, JobOutcome::Cancelled(Signal::SIGINT)), "{:?}", run.outcome);
+        }
+    }
+
+    #[test]
+    fn time_limit_wins_over_other_failures(scenario in scenarios()) {
+        let run = simulate(&Scenario { signal_turn: None, ..scenario });
+        let has_timed_out = matches!(run.outcome, JobOutcome::Ended(JobEnd::TimeLimit));
+        prop_assert_eq!(has_timed_out, run.has_met(Fate::TimeLimit), "{:?}", run.outcome);
+    }
+
     #[test]
     fn broken_login_can_be_retried(scenario in scenarios()) {
         let run = simulate(&Scenario { signal_turn: None, ..scenario });
