@@ -123,6 +123,11 @@ impl JobSpec {
         self.mpi.is_some() && matches!(self.role, JobRole::Rank { is_first: false, .. })
     }
 
+    /// The longest time from a stop to the last `KILL`. MPI's ranks have a grace period before the script has its own.
+    pub fn total_grace(&self) -> Duration {
+        if self.mpi.is_some() { self.grace.saturating_mul(2) } else { self.grace }
+    }
+
     /// Whether the job is the user's interactive shell.
     pub fn is_shell(&self) -> bool {
         self.terminal.is_some_and(|terminal| terminal.is_shell)

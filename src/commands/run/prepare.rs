@@ -254,7 +254,7 @@ fn build_request(args: &JobArgs, launch_mode: JobLaunchMode, query: &HostQuery) 
 
 /// The time from a signal until the command exits, whatever it is waiting for.
 pub(crate) fn exit_timeout_after_signal(plan: &JobPlan) -> Duration {
-    plan.spec.grace.saturating_add(SHUTDOWN_MARGIN)
+    plan.spec.total_grace().saturating_add(SHUTDOWN_MARGIN)
 }
 
 /// `--mem` and `--cpu` choose a ranking and take no value, so the number in `--mem 8G` would become the command.

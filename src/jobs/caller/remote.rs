@@ -416,7 +416,7 @@ impl RemoteJob {
         now: Timestamp,
     ) -> Option<JobOutcome> {
         let ReaderActivity { last_contact_time, is_writing } = activity;
-        let is_stop_confirmation_overdue = now.since(stopped_at) >= self.spec.grace + STOP_CONFIRM_TIMEOUT;
+        let is_stop_confirmation_overdue = now.since(stopped_at) >= self.spec.total_grace() + STOP_CONFIRM_TIMEOUT;
         let is_output_stalled = is_writing && now.since(stopped_at.max(last_contact_time)) >= STALLED_OUTPUT_TIMEOUT;
         if !is_stop_confirmation_overdue && !is_output_stalled {
             return None;

@@ -15,6 +15,7 @@ use procfs::process::{Process, Stat};
 use rustix::io::Errno;
 use rustix::process::{WaitId, WaitIdOptions, WaitOptions};
 
+use super::mpi_processes::{is_mpi, is_rank};
 use super::processes::{find_own_descendants, has_file_open};
 use crate::jobs::frames::JobEnd;
 use crate::jobs::records::ResourceUsage;
@@ -28,6 +29,9 @@ pub(super) enum ProcessScope {
     All,
     /// Those that have the job's standard output or error open.
     OutputWriters,
+    /// MPI's ranks, `mpirun` and its daemons.
+    Mpi,
+    Ranks,
 }
 
 /// Tells the job's processes from the supervisor's other descendants.
@@ -84,7 +88,12 @@ impl Descendants {
     }
 
     fn is_in_scope(&self, stat: &Stat, scope: ProcessScope) -> bool {
-        scope == ProcessScope::All || has_file_open(stat.pid, &self.output_stream_paths)
+        match scope {
+            ProcessScope::All => true,
+            ProcessScope::OutputWriters => has_file_open(stat.pid, &self.output_stream_paths),
+            ProcessScope::Mpi => is_mpi(stat),
+            ProcessScope::Ranks => is_rank(stat),
+        }
     }
 
     /// Names the processes that have the job's output open, oldest first. Returns `None` if there are none.
@@ -121,6 +130,12 @@ impl Descendants {
         for stat in targets {
             let _ = kill(Pid::from_raw(stat.pid), signal);
         }
+    }
+
+    /// Sends `signal`, and then `CONT` so that suspended processes can handle it.
+    pub fn signal_and_continue(&self, scope: ProcessScope, signal: Signal) {
+        self.signal(scope, signal);
+        self.signal(scope, Signal::SIGCONT);
     }
 
     /// Whether something, such as systemd, has signalled every process. The watchdog is idle and outside the job, so

@@ -49,7 +49,7 @@ pub(super) fn end_job(
     let is_supervised = leader_kind == LeaderKind::Supervisor;
     if is_supervised {
         signal(leader, supervisor_signal);
-        // Give the supervisor two grace periods, because a worker's `--retire` command has one of its own.
+        // Give the supervisor two grace periods, because MPI's ranks and a `--retire` command have their own.
         // It closes the job's pipe when it has finished, and then waits for the release of the GPUs.
         let is_pipe_open = || !job_pipe::wait_until_closed(Duration::ZERO);
         wait_while(grace * 2 + KILL_TIMEOUT, &mut || leader.is_running() && is_pipe_open());

@@ -18,6 +18,7 @@ mod hold;
 pub mod holder;
 mod host_watch;
 mod job_pipe;
+mod mpi_processes;
 mod mpi_stop;
 mod oom;
 mod priority;

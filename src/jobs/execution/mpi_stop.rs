@@ -1,15 +1,14 @@
-//! Stops an MPI job in steps, so that its ranks can use the whole grace period. Open MPI kills them within two seconds
-//! if `mpirun` or one of its daemons gets `TERM`.
+//! Stops MPI before the rest of its job, so that the ranks and the script each have a grace period. Open MPI kills the
+//! ranks within two seconds if `mpirun` or one of its daemons gets `TERM`.
 //!
 //! 1. The first host suspends the processes above `mpirun`. Ranks that save their state may exit with 0, and the
 //!    script would then run its next line. `TERM` would prevent that too, but `timeout` passes it on to `mpirun`, and a
 //!    shell would run its traps while the ranks are still writing.
-//! 2. When all hosts have begun, the ranks get `TERM`, or the signal that the caller has forwarded.
-//! 3. When no host has a rank left, the supervisor stops the other processes as in any job.
-//!
-//! Each supervisor reports its [`StopStep`]s to the caller, which answers when all hosts have reached one.
+//! 2. Each host reports its [`StopStep`] to the caller, which answers when all hosts have reached one.
+//! 3. The ranks get `TERM`, or the signal that the caller has forwarded. If no host has a rank, `mpirun` and the daemons
+//!    get `TERM` instead.
+//! 4. When MPI has ended on this host, or after `--grace`, the supervisor stops the other processes as in any job.
 
-use std::fs;
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
@@ -17,126 +16,117 @@ use nix::unistd::Pid;
 use procfs::process::Stat;
 
 use super::descendants::{Descendants, ProcessScope};
-use super::processes::has_env_variable;
+use super::mpi_processes::is_launcher;
 use crate::jobs::frames::JobSpec;
 use crate::jobs::mpi::StopStep;
+use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::model::Timestamp;
 use crate::os::clock;
 
-/// How the executables behind `mpirun` and `mpiexec` begin, in Open MPI 4, Open MPI 5 and MPICH.
-const LAUNCHERS: [&str; 3] = ["orterun", "prte", "mpiexec.hydra"];
+/// The longest wait for the caller's answer. A silent host must not keep the ranks from being stopped.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Open MPI and MPICH give these to each rank.
-const RANK_VARS: [&str; 2] = ["PMIX_RANK", "PMI_RANK"];
-
-/// The longest wait for the other hosts to begin. A silent host must not use up the ranks' time.
-const BEGIN_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Time for MPI to deliver the ranks' last output, and to end by itself. Open MPI 4 needs up to four seconds if a rank
-/// was killed, and crashes if it gets `TERM` meanwhile. This must stay below the default `--grace`, or the remaining
-/// processes would get `KILL` without a `TERM`.
-const MPI_EXIT_TIMEOUT: Duration = Duration::from_millis(4500);
+/// Time for MPI to end once no host has a rank. If it was stopped during its start, it may wait forever for a daemon.
+const MPI_EXIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct MpiStop {
-    role: HostRole,
     stage: Stage,
     rank_signal: Signal,
-    /// The last step that all other hosts have reached.
-    pub step_of_other_hosts: Option<StopStep>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum HostRole {
-    First,
-    Other { helper: Pid },
+    grace: Duration,
+    /// A job on one host may have no caller, so it answers itself.
+    is_only_host: bool,
+    pub own_step: StopStep,
+    /// The least step of all hosts, with which the caller answers.
+    pub common_step: Option<StopStep>,
+    /// The status with which the agents must exit, once it is known. A success keeps MPI from killing the ranks, and a
+    /// failure makes Open MPI 5 give up its start.
+    pub agent_status: Option<i32>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    AwaitingOtherHosts {
+    AwaitingAnswer {
         deadline: Timestamp,
     },
-    /// No rank has been signalled here yet. MPI may still be starting them.
-    SeekingRanks {
-        since: Timestamp,
+    /// The ranks are signalled once, as soon as this host has any. MPI may still be starting them.
+    AwaitingEnd {
+        kill_at: Timestamp,
+        has_signalled_ranks: bool,
     },
-    AwaitingRanks {
-        last_seen: Timestamp,
-    },
-    AwaitingOtherRanks,
 }
 
 pub(super) enum MpiStopProgress {
     Waiting,
-    /// The caller must be told that this host has no rank left.
-    RanksEnded,
-    /// The remaining processes can be stopped.
+    /// MPI's processes have used up their time.
+    Overdue,
     Finished,
 }
 
 impl MpiStop {
-    /// Takes the first step, unless MPI is not running on this host. `command` is the job's first process.
-    pub fn begin(spec: &JobSpec, command: Pid, descendants: &Descendants, rank_signal: Signal) -> Option<Self> {
-        let has_other_hosts = spec.mpi.as_ref()?.hosts.len() > 1;
-        let stop = Self {
-            role: if spec.runs_mpi_helper() { HostRole::Other { helper: command } } else { HostRole::First },
-            stage: Stage::AwaitingOtherHosts { deadline: clock::now().after(BEGIN_TIMEOUT) },
-            rank_signal,
-            step_of_other_hosts: if has_other_hosts { None } else { Some(StopStep::RanksEnded) },
-        };
-        if !stop.is_mpi_running(descendants) {
+    /// Takes the first step, unless MPI is not running on this host.
+    pub fn begin(spec: &JobSpec, descendants: &Descendants, rank_signal: Signal) -> Option<Self> {
+        if spec.runs_mpi_helper() {
+            if !descendants.is_running(ProcessScope::Mpi) {
+                return None;
+            }
+        } else if descendants.has_process(is_launcher) {
+            suspend_scripts(&descendants.running_processes_in_scope(ProcessScope::All));
+        } else {
+            // A program that was started without `mpirun` may have a daemon too, but must itself get the signal.
             return None;
         }
 
-        if stop.role == HostRole::First {
-            suspend_scripts(&descendants.running_processes_in_scope(ProcessScope::All));
-        }
-        Some(stop)
+        let own_step = if descendants.is_running(ProcessScope::Ranks) { StopStep::Begun } else { StopStep::RanksEnded };
+        Some(Self {
+            stage: Stage::AwaitingAnswer { deadline: clock::now().after(ANSWER_TIMEOUT) },
+            rank_signal,
+            grace: spec.grace,
+            is_only_host: spec.mpi.as_ref().is_some_and(|layout| layout.hosts.len() == 1),
+            own_step,
+            common_step: None,
+            agent_status: None,
+        })
     }
 
-    /// Without a caller, this host cannot learn of the others' ranks, and waits only for its own.
-    pub fn advance(&mut self, now: Timestamp, descendants: &Descendants, has_caller: bool) -> MpiStopProgress {
-        if !self.is_mpi_running(descendants) {
+    pub fn advance(&mut self, now: Timestamp, descendants: &Descendants) -> MpiStopProgress {
+        let has_ranks = descendants.is_running(ProcessScope::Ranks);
+        if !has_ranks {
+            self.own_step = StopStep::RanksEnded;
+        }
+        if self.is_only_host {
+            self.common_step = Some(self.own_step);
+        }
+        if !descendants.is_running(ProcessScope::Mpi) {
             return MpiStopProgress::Finished;
         }
 
-        if let Stage::AwaitingOtherHosts { deadline } = self.stage
-            && (self.step_of_other_hosts.is_some() || deadline <= now)
+        let have_all_ranks_ended = self.common_step == Some(StopStep::RanksEnded);
+        if let Stage::AwaitingAnswer { deadline } = self.stage
+            && (self.common_step.is_some() || deadline <= now)
         {
-            self.stage = Stage::SeekingRanks { since: now };
+            if have_all_ranks_ended {
+                descendants.signal_and_continue(ProcessScope::Mpi, Signal::SIGTERM);
+            }
+            self.agent_status = Some(if have_all_ranks_ended { EXIT_SSH_FAILED } else { 0 });
+            self.stage = Stage::AwaitingEnd { kill_at: now.after(self.grace), has_signalled_ranks: false };
+        }
+        let Stage::AwaitingEnd { kill_at, has_signalled_ranks } = &mut self.stage else {
+            return MpiStopProgress::Waiting;
+        };
+
+        if !has_ranks {
+            // Open MPI 4 sleeps for seconds between its own signals, even if no rank is left. `CHLD` wakes it.
+            descendants.signal(ProcessScope::Mpi, Signal::SIGCHLD);
+        } else if !*has_signalled_ranks {
+            *has_signalled_ranks = true;
+            descendants.signal_and_continue(ProcessScope::Ranks, self.rank_signal);
         }
 
-        match self.stage {
-            Stage::SeekingRanks { .. } if descendants.has_process(is_rank) => {
-                for rank in descendants.running_processes_in_scope(ProcessScope::All).into_iter().filter(is_rank) {
-                    signal(&rank, self.rank_signal);
-                    signal(&rank, Signal::SIGCONT);
-                }
-                self.stage = Stage::AwaitingRanks { last_seen: now };
-            }
-            Stage::AwaitingRanks { .. } if descendants.has_process(is_rank) => {
-                self.stage = Stage::AwaitingRanks { last_seen: now };
-            }
-            Stage::SeekingRanks { since } | Stage::AwaitingRanks { last_seen: since }
-                if now.since(since) >= MPI_EXIT_TIMEOUT =>
-            {
-                self.stage = Stage::AwaitingOtherRanks;
-                return MpiStopProgress::RanksEnded;
-            }
-            Stage::AwaitingOtherRanks if self.step_of_other_hosts == Some(StopStep::RanksEnded) || !has_caller => {
-                return MpiStopProgress::Finished;
-            }
-            _ => {}
+        if have_all_ranks_ended {
+            *kill_at = now.after(MPI_EXIT_TIMEOUT).min(*kill_at);
         }
-        MpiStopProgress::Waiting
-    }
-
-    fn is_mpi_running(&self, descendants: &Descendants) -> bool {
-        match self.role {
-            HostRole::First => descendants.has_process(is_launcher),
-            HostRole::Other { helper } => descendants.has_process(|process| process.pid != helper.as_raw()),
-        }
+        if *kill_at <= now { MpiStopProgress::Overdue } else { MpiStopProgress::Waiting }
     }
 }
 
@@ -148,23 +138,8 @@ fn suspend_scripts(processes: &[Stat]) {
         let ancestors: Vec<&Stat> = std::iter::successors(parent_of(launcher), |process| parent_of(process)).collect();
         // A child that `mpirun` has just forked looks like another `mpirun`.
         for script in ancestors.into_iter().rev().take_while(|process| !is_launcher(process)) {
-            signal(script, Signal::SIGSTOP);
+            // The process may end at any time.
+            let _ = kill(Pid::from_raw(script.pid), Signal::SIGSTOP);
         }
     }
-}
-
-/// The executable decides, because a user's script may be named after `mpirun`.
-fn is_launcher(process: &Stat) -> bool {
-    let executable = fs::read_link(format!("/proc/{}/exe", process.pid)).unwrap_or_default();
-    let name = executable.file_name().unwrap_or_default().to_string_lossy();
-    LAUNCHERS.iter().any(|launcher| name.starts_with(launcher))
-}
-
-fn is_rank(process: &Stat) -> bool {
-    has_env_variable(process.pid, &RANK_VARS)
-}
-
-/// Errors are ignored, because the process may end at any time.
-fn signal(process: &Stat, signal: Signal) {
-    let _ = kill(Pid::from_raw(process.pid), signal);
 }

@@ -36,7 +36,7 @@ pub(crate) struct MpiLayout {
     pub stops_in_steps: bool,
 }
 
-/// How far a host has come in stopping an MPI job.
+/// How far a host has come in stopping an MPI job. A host without a rank skips the first step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum StopStep {
     /// The script cannot run its next line any more.

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{env, io, thread};
+use std::{env, io, mem, thread};
 
 use rustix::fs::{FlockOperation, flock};
 
@@ -116,6 +116,14 @@ impl MpiServer {
             MpiEvent::LauncherStuck(host) => {
                 Err(format!("MPI has failed on {host}; the job's hosts must reach each other on all TCP ports"))
             }
+        }
+    }
+
+    /// Lets the waiting agents exit while the job is stopped. MPICH waits for them, but a helper that is stopped
+    /// may never report its command's status.
+    pub fn release_agents(&mut self, status: i32) {
+        for agent in mem::take(&mut self.waiting_agents).values() {
+            reply(&agent.socket, &AgentReply::Exited(status));
         }
     }
 

@@ -60,8 +60,8 @@ impl Supervisor {
                 Some(Ok(None)) | None => {}
             },
             Ok(Event::StopStep(step)) => {
-                if let JobPhase::StoppingMpi { stop, .. } = &mut self.phase {
-                    stop.step_of_other_hosts = Some(step);
+                if let JobPhase::StoppingMpi(stop) = &mut self.phase {
+                    stop.common_step = Some(step);
                 }
             }
             Ok(Event::IdleTimeout) => self.end_after_idle_timeout(),
@@ -89,7 +89,7 @@ impl Supervisor {
         self.last_caller_frame_time =
             self.last_caller_frame_time.filter(|time| clock::now().since(*time) < self.spec.lost_after);
         if self.last_caller_frame_time.is_none()
-            && !matches!(self.phase, JobPhase::StoppingMpi { .. } | JobPhase::Stopping { .. })
+            && !matches!(self.phase, JobPhase::StoppingMpi(_) | JobPhase::Stopping { .. })
         {
             if self.spec.is_shell() {
                 // Closing the terminal hangs the shell up, as under ssh, and spares what was started with nohup.

@@ -32,11 +32,8 @@ pub(super) enum JobPhase {
         pid: Pid,
         deadline: Timestamp,
     },
-    /// MPI's ranks are being stopped before the other processes.
-    StoppingMpi {
-        stop: MpiStop,
-        kill_at: Timestamp,
-    },
+    /// MPI is being stopped before the other processes.
+    StoppingMpi(MpiStop),
     Stopping {
         scope: ProcessScope,
         kill_at: Timestamp,
@@ -75,17 +72,7 @@ impl Supervisor {
                 self.warn(format!("--retire did not finish within {:?} (--grace)", self.spec.grace));
                 self.stop_processes(ProcessScope::All, Signal::SIGTERM);
             }
-            JobPhase::StoppingMpi { kill_at, .. } if kill_at <= now => {
-                self.phase = JobPhase::Stopping { scope: ProcessScope::All, kill_at };
-            }
-            JobPhase::StoppingMpi { ref mut stop, .. } => {
-                match stop.advance(now, &self.descendants, self.last_caller_frame_time.is_some()) {
-                    MpiStopProgress::Waiting => {}
-                    MpiStopProgress::RanksEnded => self.report(SupervisorMessage::StopStep(StopStep::RanksEnded)),
-                    // This is never `INT`, after which bash runs its next line if `mpirun` has exited by itself.
-                    MpiStopProgress::Finished => self.stop_processes(ProcessScope::All, Signal::SIGTERM),
-                }
-            }
+            JobPhase::StoppingMpi(stop) => self.advance_mpi_stop(stop, now),
             JobPhase::Stopping { scope, .. } if self.end.is_some() && !self.descendants.is_running(scope) => {
                 self.phase = JobPhase::Done;
             }
@@ -96,6 +83,36 @@ impl Supervisor {
             JobPhase::Stopping { scope, kill_at } if kill_at <= now => self.kill_processes(scope),
             _ => {}
         }
+    }
+
+    fn advance_mpi_stop(&mut self, mut stop: MpiStop, now: Timestamp) {
+        let reported_step = stop.own_step;
+        let progress = stop.advance(now, &self.descendants);
+        if stop.own_step != reported_step {
+            self.report(SupervisorMessage::StopStep(stop.own_step));
+        }
+        if let (Some(server), Some(status)) = (&mut self.mpi_server, stop.agent_status) {
+            server.release_agents(status);
+        }
+
+        match progress {
+            MpiStopProgress::Waiting => {
+                self.phase = JobPhase::StoppingMpi(stop);
+                return;
+            }
+            MpiStopProgress::Overdue => {
+                if self.descendants.is_running(ProcessScope::Ranks) {
+                    self.warn(format!(
+                        "killing the ranks that are still running after {:?} (--grace)",
+                        self.spec.grace
+                    ));
+                }
+                self.kill_processes(ProcessScope::Mpi);
+            }
+            MpiStopProgress::Finished => {}
+        }
+        // This is never `INT`, after which bash runs its next line if `mpirun` has exited by itself.
+        self.stop_processes(ProcessScope::All, Signal::SIGTERM);
     }
 
     /// Whether no process may outlast the phase `Closing`: a retry would wait for it, or it may be a rank of MPI.
@@ -109,7 +126,7 @@ impl Supervisor {
     pub(super) fn stop_job(&mut self, signal: Signal) {
         self.begin_mpi_stop(signal);
         match self.phase {
-            JobPhase::StoppingMpi { .. } => {}
+            JobPhase::StoppingMpi(_) => {}
             // The hosts of an MPI job stop each other, and a second `TERM` would end what handles the first.
             JobPhase::Stopping { .. } if self.spec.mpi.is_some() && signal == Signal::SIGTERM => {}
             _ => self.stop_processes(ProcessScope::All, signal),
@@ -123,28 +140,25 @@ impl Supervisor {
             return;
         }
 
-        let step = match MpiStop::begin(&self.spec, self.pid, &self.descendants, signal) {
+        let step = match MpiStop::begin(&self.spec, &self.descendants, signal) {
             Some(stop) => {
-                self.phase = JobPhase::StoppingMpi { stop, kill_at: clock::now().after(self.spec.grace) };
-                StopStep::Begun
+                self.phase = JobPhase::StoppingMpi(stop);
+                stop.own_step
             }
             None => StopStep::RanksEnded,
         };
         self.report(SupervisorMessage::StopStep(step));
     }
 
-    /// Sends `signal`, and then `CONT` so that suspended processes can handle it. `KILL` follows after `--grace`, which
-    /// a further call with the same scope does not extend.
+    /// Sends `signal`. `KILL` follows after `--grace`, which a further call with the same scope does not extend.
     pub(super) fn stop_processes(&mut self, scope: ProcessScope, signal: Signal) {
         let kill_at = match self.phase {
             JobPhase::Done => return,
-            JobPhase::StoppingMpi { kill_at, .. } => kill_at,
             JobPhase::Stopping { scope: current, kill_at } if current == scope => kill_at,
             _ => clock::now().after(self.spec.grace),
         };
 
-        self.descendants.signal(scope, signal);
-        self.descendants.signal(scope, Signal::SIGCONT);
+        self.descendants.signal_and_continue(scope, signal);
         self.phase = JobPhase::Stopping { scope, kill_at };
     }
 
