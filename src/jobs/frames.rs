@@ -287,7 +287,7 @@ pub(crate) enum JobEnd {
         message: String,
         exists: bool,
     },
-    /// The job was ended, because MPI could not start its ranks.
+    /// The job was ended, because MPI could not start its ranks, or its script did not wait for them.
     MpiFailed(String),
     /// The job was declined, because the user's latest jobs here have failed quickly. Only for a [`SweepJob`].
     FailingHost {

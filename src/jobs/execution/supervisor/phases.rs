@@ -5,8 +5,10 @@ use nix::unistd::Pid;
 
 use super::Supervisor;
 use super::output::{OUTPUT_CLOSE_TIMEOUT, OUTPUT_WRITERS_SCAN_INTERVAL};
+use super::status::StopCause;
 use crate::jobs::execution::descendants::ProcessScope;
 use crate::jobs::execution::ending::KILL_TIMEOUT;
+use crate::jobs::execution::mpi_processes::is_launcher;
 use crate::jobs::execution::mpi_stop::{MpiStop, MpiStopProgress};
 use crate::jobs::execution::{channel, containers};
 use crate::jobs::frames::{Detachment, JobEnd, SupervisorMessage};
@@ -14,6 +16,9 @@ use crate::jobs::mpi::StopStep;
 use crate::jobs::report::CONTAINER_WARNING;
 use crate::model::Timestamp;
 use crate::os::clock;
+
+const MISSING_WAIT_MESSAGE: &str =
+    "the script ended while mpirun was still running, so the ranks were stopped; add 'wait' at the script's end";
 
 /// A success normally goes from `Running` straight to `Done`. If processes must be ended, the job passes through
 /// `Stopping`, possibly after `Closing`, `Retiring` or `StoppingMpi`.
@@ -45,12 +50,14 @@ pub(super) enum JobPhase {
 impl Supervisor {
     pub(super) fn advance_phase(&mut self, now: Timestamp) {
         match self.phase {
-            JobPhase::Closing { .. } if self.open_output_count == 0 && self.must_end_all_processes() => {
-                self.stop_processes(ProcessScope::All, Signal::SIGTERM);
+            JobPhase::Closing { .. } if self.open_output_count == 0 && !self.may_have_abandoned_mpirun() => {
+                if self.must_end_all_processes() {
+                    self.stop_processes(ProcessScope::All, Signal::SIGTERM);
+                } else {
+                    self.phase = JobPhase::Done;
+                }
             }
-            JobPhase::Running | JobPhase::Closing { .. } if self.end.is_some() && self.open_output_count == 0 => {
-                self.phase = JobPhase::Done;
-            }
+            JobPhase::Running if self.end.is_some() && self.open_output_count == 0 => self.phase = JobPhase::Done,
             JobPhase::Running if self.next_writer_scan.is_some_and(|time| time <= now) => {
                 self.next_writer_scan = Some(now.after(OUTPUT_WRITERS_SCAN_INTERVAL));
                 self.report_output_writers();
@@ -60,14 +67,7 @@ impl Supervisor {
             {
                 self.phase = JobPhase::Closing { deadline: now.after(OUTPUT_CLOSE_TIMEOUT), output_limit };
             }
-            JobPhase::Closing { deadline, .. } if deadline <= now => {
-                if let Some(names) = self.descendants.name_output_writers() {
-                    let result = if self.end == Some(JobEnd::Exited(0)) { "has finished" } else { "failed" };
-                    self.warn(format!("the command {result}; ending {names}, which still had its output open"));
-                }
-                let scope = if self.must_end_all_processes() { ProcessScope::All } else { ProcessScope::OutputWriters };
-                self.stop_processes(scope, Signal::SIGTERM);
-            }
+            JobPhase::Closing { deadline, .. } if deadline <= now => self.stop_leftover_processes(),
             JobPhase::Retiring { deadline, .. } if deadline <= now => {
                 self.warn(format!("--retire did not finish within {:?} (--grace)", self.spec.grace));
                 self.stop_processes(ProcessScope::All, Signal::SIGTERM);
@@ -83,6 +83,27 @@ impl Supervisor {
             JobPhase::Stopping { scope, kill_at } if kill_at <= now => self.kill_processes(scope),
             _ => {}
         }
+    }
+
+    /// Ends the phase `Closing` at its deadline.
+    fn stop_leftover_processes(&mut self) {
+        if self.may_have_abandoned_mpirun() && self.descendants.has_process(is_launcher) {
+            self.stop_cause = Some(StopCause::MpiFailure(MISSING_WAIT_MESSAGE.to_owned()));
+            return self.stop_job(Signal::SIGTERM);
+        }
+
+        if let Some(names) = self.descendants.name_output_writers() {
+            let result = if self.end == Some(JobEnd::Exited(0)) { "has finished" } else { "failed" };
+            self.warn(format!("the command {result}; ending {names}, which still had its output open"));
+        }
+        let scope = if self.must_end_all_processes() { ProcessScope::All } else { ProcessScope::OutputWriters };
+        self.stop_processes(scope, Signal::SIGTERM);
+    }
+
+    /// Whether the script of an MPI job has succeeded and left a process. Any process counts, because a final
+    /// `nohup mpirun &` has not become `mpirun` yet when the script ends.
+    fn may_have_abandoned_mpirun(&self) -> bool {
+        self.spec.mpi.is_some() && self.end == Some(JobEnd::Exited(0)) && self.descendants.is_running(ProcessScope::All)
     }
 
     fn advance_mpi_stop(&mut self, mut stop: MpiStop, now: Timestamp) {
@@ -136,7 +157,7 @@ impl Supervisor {
     /// Takes the first step in stopping a running MPI job, and tells the caller.
     pub(super) fn begin_mpi_stop(&mut self, signal: Signal) {
         let stops_in_steps = self.spec.mpi.as_ref().is_some_and(|layout| layout.stops_in_steps);
-        if !stops_in_steps || self.phase != JobPhase::Running {
+        if !stops_in_steps || !matches!(self.phase, JobPhase::Running | JobPhase::Closing { .. }) {
             return;
         }
 
