@@ -17,6 +17,12 @@ pub fn copy_stream() -> &'static Path {
     &PROGRAM
 }
 
+/// A program that only `CHLD` wakes from its sleep.
+pub fn await_chld() -> &'static Path {
+    static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| build("await_chld"));
+    &PROGRAM
+}
+
 fn build(name: &str) -> PathBuf {
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let built = directory.path().join("built");

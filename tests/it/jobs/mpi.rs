@@ -7,6 +7,7 @@ use nix::sys::signal::Signal;
 
 use super::fixture::{Caller, Cluster, wait_until_ended};
 use crate::command::Outcome;
+use crate::support::c_programs;
 
 /// Defines `remote WORD...`, which runs a command on the job's second host.
 const REMOTE: &str = r#"remote() { "$HYDRA_LAUNCHER_EXEC" "${PEERMON_HOSTS#*,}" "$@"; }"#;
@@ -151,34 +152,122 @@ fn interrupted_job_has_not_succeeded() {
     assert_eq!(job.finish().code, Some(143));
 }
 
-/// A copy of the shell stands in for Open MPI's `mpirun`, which would end the ranks at `TERM`.
-#[test]
-fn ranks_stop_before_mpirun_and_the_script() {
-    let cluster = Cluster::start(&[0, 0]);
+/// Runs `script`, sends `TERM` to its caller after the first line of output, and returns the job's file `events`.
+///
+/// `./orterun` is a copy of the shell that stands in for `mpirun`, and `./orterun launcher` runs `launcher`. `sh rank N`
+/// creates `ready.N`, and takes N seconds to save its state after `TERM`.
+#[track_caller]
+fn events_of_stopped_job(cluster: &Cluster, options: &str, script: &str, launcher: &str) -> String {
     let path = |name| cluster.directory.path().join(name);
     let rank = r#"trap 'sleep $1; echo "saved $1" >>events; exit' TERM; touch ready.$1; while :; do sleep 0.1; done"#;
-    let launcher = r#"trap 'echo mpirun >>events; exit' TERM
-        PMIX_RANK=0 sh rank 0 & remote "cd '$PWD'; PMIX_RANK=1 exec sh rank 3" &
-        until [ -e ready.0 ] && [ -e ready.3 ]; do sleep 0.1; done; echo ready; while :; do sleep 0.1; done"#;
     fs::write(path("rank"), rank).unwrap();
     fs::write(path("launcher"), format!("{REMOTE}\n{launcher}")).unwrap();
 
-    let script = "cp /bin/sh orterun; ./orterun launcher; echo next line >>events";
-    let mut job = cluster.spawn("run --mpi -n 2 --grace 1h", script);
+    let script = format!("cp /bin/sh orterun\n{REMOTE}\n{script}\necho next line >>events");
+    let mut job = cluster.spawn(&format!("run --mpi {options}"), &script);
     job.first_line();
     job.process.signal(Signal::SIGTERM);
-    assert_eq!(job.finish().code, Some(143));
-    assert_eq!(fs::read_to_string(path("events")).unwrap(), "saved 0\nsaved 3\nmpirun\n");
+
+    let outcome = job.finish();
+    assert_eq!(outcome.code, Some(143), "{outcome:?}");
+    fs::read_to_string(path("events")).unwrap_or_default()
+}
+
+#[test]
+fn ranks_stop_before_mpirun_and_the_script() {
+    let cluster = Cluster::start(&[0, 0]);
+    let launcher = r#"trap 'echo mpirun was signalled >>events; exit' TERM
+        PMIX_RANK=0 sh rank 0 & remote "cd '$PWD'; PMIX_RANK=1 exec sh rank 3" &
+        until [ -e ready.0 ] && [ -e ready.3 ]; do sleep 0.1; done; echo ready
+        until grep -qs 'saved 3' events; do sleep 0.1; done; echo mpirun >>events"#;
+    let script = "trap 'echo trap >>events; exit 0' TERM; ./orterun launcher";
+    let events = events_of_stopped_job(&cluster, "-n 2 --grace 1h", script, launcher);
+    assert_eq!(events, "saved 0\nsaved 3\nmpirun\ntrap\n");
+}
+
+#[test]
+fn script_has_its_own_grace() {
+    let cluster = Cluster::start(&[0]);
+    let launcher = "PMIX_RANK=0 sh rank 600 & until [ -e ready.600 ]; do sleep 0.1; done; echo ready; wait";
+    let script = "trap 'sleep 1; echo trap >>events; exit 0' TERM; ./orterun launcher";
+    assert_eq!(events_of_stopped_job(&cluster, "", script, launcher), "trap\n");
+}
+
+/// The job needs 31 seconds, which is more than one grace period and the caller's margins.
+#[test]
+#[cfg(feature = "full-tests")]
+fn caller_waits_for_both_grace_periods() {
+    let cluster = Cluster::start(&[0]);
+    let launcher = "PMIX_RANK=0 sh rank 600 & until [ -e ready.600 ]; do sleep 0.1; done; echo ready; wait";
+    let script = "trap 'sleep 13; echo trap >>events; exit 0' TERM; ./orterun launcher";
+    assert_eq!(events_of_stopped_job(&cluster, "--grace 18s", script, launcher), "trap\n");
+}
+
+/// Like MPICH's `mpirun`, this one waits for its agent. The other host never reports the end of that agent's command.
+#[test]
+fn stop_releases_waiting_agents() {
+    let cluster = Cluster::start(&[0, 0]);
+    let launcher = r#"PMIX_RANK=0 sh rank 0 & rank=$!
+        remote "cd '$PWD'; trap '' TERM; touch started; until grep -qs agent events; do sleep 0.1; done" & agent=$!
+        until [ -e ready.0 ] && [ -e started ]; do sleep 0.1; done; echo ready
+        wait $rank; wait $agent; echo "agent $?" >>events"#;
+    let events = events_of_stopped_job(&cluster, "-n 2 --grace 1h", "./orterun launcher", launcher);
+    assert_eq!(events, "saved 0\nagent 0\n");
+}
+
+#[test]
+fn mpirun_without_ranks_is_stopped_at_once() {
+    let cluster = Cluster::start(&[0, 0]);
+    let launcher = "trap 'echo mpirun >>events; exit' TERM; echo ready; while :; do sleep 0.1; done";
+    let script = "trap 'echo trap >>events; exit 0' TERM; ./orterun launcher";
+    assert_eq!(events_of_stopped_job(&cluster, "-n 2 --grace 1h", script, launcher), "mpirun\ntrap\n");
+}
+
+/// MPICH's `mpirun` waits forever if its ranks are stopped before all of its daemons have started.
+#[test]
+fn hung_mpirun_does_not_take_the_grace() {
+    let cluster = Cluster::start(&[0, 0]);
+    let launcher = "PMIX_RANK=0 sh rank 0 & until [ -e ready.0 ]; do sleep 0.1; done; echo ready; sleep 600; true";
+    let script = "trap 'echo trap >>events; exit 0' TERM; ./orterun launcher";
+    assert_eq!(events_of_stopped_job(&cluster, "-n 2 --grace 1h", script, launcher), "saved 0\ntrap\n");
+}
+
+/// Open MPI 4 sleeps for seconds after its ranks have died.
+#[test]
+fn sleeping_mpirun_is_woken() {
+    let cluster = Cluster::start(&[0, 0]);
+    fs::copy(c_programs::await_chld(), cluster.directory.path().join("await_chld")).unwrap();
+    let script = r#"trap 'echo "mpirun $?" >>events; exit 0' TERM
+        remote "cd '$PWD'; PMIX_RANK=1 exec sh rank 0" &
+        until [ -e ready.0 ]; do sleep 0.1; done; cp await_chld prte; ./prte"#;
+    let events = events_of_stopped_job(&cluster, "-n 2 --grace 1h", script, "");
+    assert!(events.contains("mpirun 0\n"), "{events}");
 }
 
 #[test]
 fn rank_that_starts_during_the_stop_is_signalled() {
-    let cluster = Cluster::start(&[0]);
-    let script = "cp /bin/sh orterun; ./orterun -c 'echo ready; sleep 1; PMIX_RANK=0 sleep 600; true'";
-    let mut job = cluster.spawn("run --mpi --grace 1h", script);
-    job.first_line();
-    job.process.signal(Signal::SIGTERM);
-    assert_eq!(job.finish().code, Some(143));
+    let cluster = Cluster::start(&[0, 0]);
+    let launcher = r#"remote "cd '$PWD'; PMIX_RANK=1 exec sh rank 0" &
+        until [ -e ready.0 ]; do sleep 0.1; done; echo ready
+        until [ -e events ]; do sleep 0.1; done; PMIX_RANK=0 sleep 600; echo "late rank $?" >>events"#;
+    let events = events_of_stopped_job(&cluster, "-n 2 --grace 1h", "./orterun launcher", launcher);
+    assert_eq!(events, "saved 0\nlate rank 143\n");
+}
+
+#[test]
+fn script_that_ends_before_mpirun_fails() {
+    let cluster = Cluster::start(&[0, 0]);
+    fs::write(cluster.directory.path().join("launcher"), "PMIX_RANK=0 sleep 600; true").unwrap();
+    for (start, code) in [
+        ("nohup ./orterun launcher >log 2>&1 &", 125),
+        ("./orterun launcher &", 125),
+        ("./orterun launcher & exit 3", 3),
+        ("./orterun -c 'sleep 2' & wait", 0),
+    ] {
+        let outcome = run_on_two_hosts(&cluster, "", &format!("[ -e orterun ] || cp /bin/sh orterun; {start}"));
+        assert_eq!(outcome.code, Some(code), "{start}: {outcome:?}");
+        assert_eq!(outcome.stderr.contains("add 'wait'"), code == 125, "{start}: {outcome:?}");
+    }
 }
 
 #[test]

@@ -124,17 +124,36 @@ fn workflow_open_mpi_5_runs_queued_jobs() {
     crate::jobs::mpi::run(&format!("{bin}/mpirun"), &script);
 }
 
+/// Runs a function of `jobs/mpi` that takes the compiler and `mpirun`.
+#[track_caller]
+fn check_open_mpi_5(function: &str) {
+    let bin = format!("{PYTHON_ENVS_DIR}/openmpi-5/bin");
+    crate::jobs::mpi::run(&format!("{bin}/mpirun"), &format!("OMPI_CC=cc {function} {bin}/mpicc {bin}/mpirun"));
+}
+
 #[test]
 fn workflow_open_mpi_5_ranks_get_the_grace_period() {
-    let bin = format!("{PYTHON_ENVS_DIR}/openmpi-5/bin");
-    crate::jobs::mpi::run(&format!("{bin}/mpirun"), &format!("OMPI_CC=cc check_grace {bin}/mpicc {bin}/mpirun"));
+    check_open_mpi_5("check_grace");
+}
+
+#[test]
+fn workflow_open_mpi_5_traps_get_the_default_grace() {
+    check_open_mpi_5("check_default_grace");
+}
+
+#[test]
+fn workflow_open_mpi_5_script_without_wait_fails() {
+    check_open_mpi_5("check_missing_wait");
+}
+
+#[test]
+fn workflow_open_mpi_5_stops_while_it_starts() {
+    check_open_mpi_5("check_early_cancellations");
 }
 
 #[test]
 fn workflow_open_mpi_5_avoids_a_blocked_interface() {
-    let bin = format!("{PYTHON_ENVS_DIR}/openmpi-5/bin");
-    let script = format!("OMPI_CC=cc check_blocked_interface {bin}/mpicc {bin}/mpirun");
-    crate::jobs::mpi::run(&format!("{bin}/mpirun"), &script);
+    check_open_mpi_5("check_blocked_interface");
 }
 
 #[test]

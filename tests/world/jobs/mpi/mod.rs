@@ -7,7 +7,7 @@ use crate::skip;
 const OPEN_MPI: &str = "/usr/bin/mpirun.openmpi";
 const MPICH: &str = "/usr/bin/mpirun.mpich";
 
-/// Runs `script` with the functions of `scenarios.bash`, if `mpirun` is installed.
+/// Runs `script` with the functions of `scenarios.bash` and `traps.bash`, if `mpirun` is installed.
 #[track_caller]
 pub fn run(mpirun: &str, script: &str) {
     let mpi4py = format!("{PYTHON_ENVS_DIR}/mpi4py");
@@ -15,7 +15,8 @@ pub fn run(mpirun: &str, script: &str) {
         let source = write_file_script("report.c", include_str!("report.c"))
             + &write_file_script("save.c", include_str!("save.c"))
             + &write_example_script("jobs.md", "--mpi");
-        let functions = [include_str!("../detached.bash"), include_str!("scenarios.bash")].join("\n");
+        let functions =
+            [include_str!("../detached.bash"), include_str!("scenarios.bash"), include_str!("traps.bash")].join("\n");
         run_on_network(&format!("{source}MPI4PY={mpi4py}\n{functions}\n{script}"));
     }
 }
@@ -38,6 +39,41 @@ fn open_mpi_ranks_get_the_grace_period() {
 #[test]
 fn mpich_ranks_get_the_grace_period() {
     run(MPICH, &format!("check_grace mpicc.mpich {MPICH}"));
+}
+
+#[test]
+fn open_mpi_traps_get_the_default_grace() {
+    run(OPEN_MPI, &format!("check_default_grace mpicc.openmpi {OPEN_MPI}"));
+}
+
+#[test]
+fn mpich_traps_get_the_default_grace() {
+    run(MPICH, &format!("check_default_grace mpicc.mpich {MPICH}"));
+}
+
+#[test]
+fn open_mpi_script_without_wait_fails() {
+    run(OPEN_MPI, &format!("check_missing_wait mpicc.openmpi {OPEN_MPI}"));
+}
+
+#[test]
+fn mpich_script_without_wait_fails() {
+    run(MPICH, &format!("check_missing_wait mpicc.mpich {MPICH}"));
+}
+
+#[test]
+fn open_mpi_stops_while_it_starts() {
+    run(OPEN_MPI, &format!("check_early_cancellations mpicc.openmpi {OPEN_MPI}"));
+}
+
+#[test]
+fn mpich_stops_while_it_starts() {
+    run(MPICH, &format!("check_early_cancellations mpicc.mpich {MPICH}"));
+}
+
+#[test]
+fn open_mpi_spares_a_slower_rank() {
+    run(OPEN_MPI, &format!("check_uneven_ranks mpicc.openmpi {OPEN_MPI}"));
 }
 
 #[test]

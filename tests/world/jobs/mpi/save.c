@@ -1,7 +1,8 @@
-/* Runs until any rank gets TERM. Each rank then takes four seconds to write checkpoint.RANK, and exits with 0. */
+/* Runs until any rank gets TERM. Each rank then takes $1 seconds to write checkpoint.RANK, and exits with 0. */
 #include <mpi.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 static volatile sig_atomic_t is_signalled;
@@ -30,7 +31,7 @@ int main(int argc, char **argv) {
         usleep(100000);
     }
 
-    for (unsigned left = 4; left > 0;) left = sleep(left);
+    for (unsigned left = atoi(argv[1]); left > 0;) left = sleep(left);
     snprintf(name, sizeof name, "checkpoint.%d", rank);
     write_number(name, rank);
     printf("saved\n");

@@ -143,7 +143,7 @@ start_saving() {
     cat >save.sh <<'END'
 trap 'cat checkpoint.* | wc -l >count' EXIT
 echo $PEERMON_HOSTS >hosts
-timeout 1h mpirun ./save
+timeout 1h mpirun ./save 4
 rm checkpoint.*
 END
     submit --mpi -n "$1" --gpu 1 --grace 1h -- bash save.sh </dev/null >id
@@ -194,7 +194,7 @@ check_grace() {
         bash -c 'mpirun env --ignore-signal=INT ./hang; touch next' <&0 &
     eventually has_ranks 3
     kill -INT "$(pid_of 'peermon run --mpi')"
-    exits 137 '' wait $!
+    exits 130 '' wait $!
     test ! -e next
     check_all_freed
 }
