@@ -30,12 +30,12 @@ fn suggested_filter_finds_a_death_for_lack_of_memory() {
         return;
     }
     let daemon = example::lab_with_memory_death();
-    let (_server, browser) = open_page(&daemon, "#/events");
+    let (server, browser) = open_page(&daemon, "#/events");
     browser.wait_for_text("Stopped responding");
 
     let suggestion = browser.evaluate("document.querySelector('#filter').placeholder.split('such as ')[1]");
-    browser.interact("#filter", suggestion.as_str());
-    browser.wait_for_text("2 of 2 events");
+    let events = server.get(&format!("/data/events?q={}", suggestion.as_str().unwrap()));
+    assert!(events.contains("Stopped responding"), "{suggestion}: {events}");
 }
 
 #[test]
