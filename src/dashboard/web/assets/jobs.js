@@ -138,8 +138,9 @@ export function jobCards(data, labHosts) {
   const sharedGpus = labHosts.reduce((sum, host) => sum + sharedGpuCount(host, runningShares), 0);
   const waitingShares = shareJobs(data, "waiting").length;
 
-  const sharedNote = sharedGpus > 0 && h("small", {}, `including ${plural(sharedGpus, "shared GPU")}`);
-  const waitingNote = waitingShares > 0 && h("small", {}, `including ${plural(waitingShares, "share")}`);
+  const sharedNote = sharedGpus > 0 && h("small", { class: "remark" }, `including ${plural(sharedGpus, "shared GPU")}`);
+  const waitingNote =
+    waitingShares > 0 && h("small", { class: "remark" }, `including ${plural(waitingShares, "share")}`);
   return h(
     "div",
     { class: "cards" },

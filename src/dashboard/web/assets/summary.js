@@ -49,7 +49,7 @@ const isUp = (host) => host.status === "up" || host.status === "collector";
  * @param {(value: number) => string} format
  */
 function capacityCard(title, free, total, format = count, note = "") {
-  const detail = h("div", {}, bar(ratio(free, total), "good"), note && h("small", {}, note));
+  const detail = h("div", {}, bar(ratio(free, total), "good"), note && h("small", { class: "remark" }, note));
   return card(title, free === null ? UNKNOWN : format(free), `of ${format(total)}`, detail);
 }
 
