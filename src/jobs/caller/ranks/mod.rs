@@ -17,7 +17,7 @@ use std::{io, thread};
 
 use crossbeam::channel;
 
-use self::progress::{Action, Event, JobKind, RankProgress};
+use self::progress::{Action, Event, RankLayout, RankProgress};
 use super::foreground::{self, Attempt, LaunchObserver};
 use super::labelled::LabelledOutput;
 use super::liveness::HostMonitor;
@@ -96,7 +96,7 @@ pub(super) fn run(
         });
     }
 
-    let kind = if mpi_links.is_some() { JobKind::Mpi } else { JobKind::Copies };
+    let kind = if mpi_links.is_some() { RankLayout::Mpi } else { RankLayout::Copies };
     let controller = Controller { kind, jobs: &jobs, hosts: &hosts, observer, console: &plan.console };
     let mut progress = RankProgress::new(kind, jobs.len());
     while !progress.is_over() {
@@ -118,7 +118,7 @@ pub(super) fn run(
 
 /// Carries out the actions of a [`RankProgress`].
 struct Controller<'a> {
-    kind: JobKind,
+    kind: RankLayout,
     jobs: &'a [JobHandle],
     hosts: &'a [HostView],
     observer: &'a dyn LaunchObserver,
@@ -147,16 +147,18 @@ impl Controller<'_> {
 
     fn report_failure(&self, rank: usize, end: &JobEnd) {
         let description = match end {
-            JobEnd::Exited(code) if self.kind == JobKind::Copies => format!("exited with status {code}"),
+            JobEnd::Exited(code) if self.kind == RankLayout::Copies => format!("exited with status {code}"),
             JobEnd::Signalled(signal) => format!("was killed by {}", describe_signal(*signal)),
             _ => return,
         };
 
         let host = &self.hosts[rank].name;
         match self.kind {
-            JobKind::Copies => self.console.info(format_args!("rank {rank} on {host} {description}; ending the job")),
+            RankLayout::Copies => {
+                self.console.info(format_args!("rank {rank} on {host} {description}; ending the job"))
+            }
             // MPI numbers its ranks differently.
-            JobKind::Mpi => self.console.info(format_args!("the job {description} on {host}")),
+            RankLayout::Mpi => self.console.info(format_args!("the job {description} on {host}")),
         }
     }
 }

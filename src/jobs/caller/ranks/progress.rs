@@ -10,7 +10,7 @@ use crate::jobs::mpi::StopStep;
 use crate::jobs::records::HostProcess;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum JobKind {
+pub(super) enum RankLayout {
     /// Every host runs the command.
     Copies,
     /// Only the first host does.
@@ -43,7 +43,7 @@ pub(super) enum Action {
 }
 
 pub(super) struct RankProgress {
-    kind: JobKind,
+    kind: RankLayout,
     ranks: Vec<Rank>,
     ready_count: usize,
     port: Option<u16>,
@@ -94,7 +94,7 @@ impl Precedence {
 }
 
 impl RankProgress {
-    pub fn new(kind: JobKind, rank_count: usize) -> Self {
+    pub fn new(kind: RankLayout, rank_count: usize) -> Self {
         Self {
             kind,
             ranks: vec![Rank::default(); rank_count],
@@ -165,7 +165,7 @@ impl RankProgress {
             }
             Event::Finished(rank, outcome) => {
                 self.ranks[rank].has_finished = true;
-                if self.kind == JobKind::Mpi {
+                if self.kind == RankLayout::Mpi {
                     self.record_stop_step(rank, StopStep::RanksEnded, out);
                 }
                 self.handle_outcome(rank, outcome, out);
@@ -174,8 +174,8 @@ impl RankProgress {
     }
 
     fn handle_outcome(&mut self, rank: usize, outcome: JobOutcome, out: &mut Vec<Action>) {
-        let is_mpi_command = self.kind == JobKind::Mpi && rank == 0;
-        let is_stopped_helper = self.kind == JobKind::Mpi && rank > 0 && self.has_started && self.stop.is_some();
+        let is_mpi_command = self.kind == RankLayout::Mpi && rank == 0;
+        let is_stopped_helper = self.kind == RankLayout::Mpi && rank > 0 && self.has_started && self.stop.is_some();
 
         match outcome {
             // `mpirun` may exit with 0 although the signal has stopped its ranks.

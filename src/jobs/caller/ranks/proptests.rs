@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use signal_hook::consts::{SIGKILL, SIGTERM};
 
-use super::progress::{Action, Event, JobKind, RankProgress};
+use super::progress::{Action, Event, RankLayout, RankProgress};
 use crate::jobs::caller::remote::JobOutcome;
 use crate::jobs::frames::JobEnd;
 use crate::jobs::mpi::StopStep;
@@ -28,7 +28,7 @@ enum Fate {
 
 #[derive(Clone, Debug)]
 struct Scenario {
-    kind: JobKind,
+    kind: RankLayout,
     /// Each host's fate, and how its command ends if it is stopped.
     hosts: Vec<(Fate, JobEnd)>,
     is_authorized: bool,
@@ -84,7 +84,7 @@ impl Host {
         }
 
         let (fate, stopped_end) = scenario.hosts[rank].clone();
-        let is_mpi = scenario.kind == JobKind::Mpi;
+        let is_mpi = scenario.kind == RankLayout::Mpi;
         let is_helper = is_mpi && rank > 0;
         let is_stopped = self.is_told_to_stop && reads_messages;
         match self.state {
@@ -198,7 +198,7 @@ fn scenarios() -> impl Strategy<Value = Scenario> {
         select(vec![JobEnd::Exited(0), JobEnd::Exited(1), JobEnd::Signalled(SIGTERM), JobEnd::Signalled(SIGKILL)]);
 
     (
-        select(vec![JobKind::Copies, JobKind::Mpi]),
+        select(vec![RankLayout::Copies, RankLayout::Mpi]),
         prop::collection::vec((fates, stopped_ends), 1..=4),
         prop::bool::weighted(0.9),
         prop::option::of(0..30_usize),
@@ -229,7 +229,7 @@ proptest! {
 
         prop_assert!(run.has_started);
         prop_assert!(run.hosts.iter().all(|host| matches!(host.met_fate, None | Some(Fate::Success))));
-        if scenario.kind == JobKind::Mpi {
+        if scenario.kind == RankLayout::Mpi {
             prop_assert!(run.hosts[0].met_fate == Some(Fate::Success) && !run.was_signalled_before_command_end);
         } else if scenario.signal_turn.is_none() {
             // Like a job on one host, copies that answer the user's signal with 0 keep that status.
@@ -257,7 +257,7 @@ proptest! {
     #[test]
     fn signal_wins_over_what_it_does_to_mpi(scenario in scenarios()) {
         let stopped_end = scenario.hosts[0].1.clone();
-        let run = simulate(&Scenario { kind: JobKind::Mpi, ..scenario });
+        let run = simulate(&Scenario { kind: RankLayout::Mpi, ..scenario });
         let is_ended_by_stop =
             run.hosts[0].met_fate.is_none() && matches!(stopped_end, JobEnd::Exited(0) | JobEnd::Signalled(SIGTERM));
         if run.has_started && run.was_signalled_before_command_end && is_ended_by_stop {
@@ -283,7 +283,7 @@ proptest! {
 
 #[test]
 fn interrupted_rank_is_not_retried_after_the_start() {
-    let mut progress = RankProgress::new(JobKind::Copies, 2);
+    let mut progress = RankProgress::new(RankLayout::Copies, 2);
     for event in [
         Event::Ready(Some(PORT), None),
         Event::Ready(None, None),
