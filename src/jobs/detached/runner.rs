@@ -42,6 +42,7 @@ use crate::os::process::{background, executable};
 use crate::os::{clock, logind, threads};
 use crate::scheduler::dispatch::backoff::Backoff;
 use crate::scheduler::dispatch::delays::Obstacle;
+use crate::scheduler::dispatch::limits::counted_name;
 use crate::scheduler::dispatch::queue::{
     Action, Decision, DelayedGroup, Dispatcher, Event, FailReason, LaunchResult, QueuedJob, WaitState,
 };
@@ -333,10 +334,11 @@ impl Runner {
 
     /// Asks about the attempts that may be retried, and the running jobs for which held ones wait.
     fn start_due_survey(&mut self) {
+        let held_jobs = self.held_jobs().map(|(id, _)| &self.jobs[&id]);
         let held_by_name: BTreeMap<&str, &WaitingJob> =
-            self.held_jobs().map(|(id, _)| (self.jobs[&id].request.label.as_str(), &self.jobs[&id])).collect();
+            held_jobs.map(|job| (counted_name(&job.request.label), job)).collect();
         let awaited_jobs = self.started_jobs.iter().filter_map(|(&id, started)| {
-            let held = held_by_name.get(started.name.as_str())?;
+            let held = held_by_name.get(counted_name(&started.name))?;
             let not_before = started.found_at.after(survey::INTERVAL_MIN);
             Some(Subject { id, daemon: &held.daemon, environment_of: held.request.id, not_before })
         });

@@ -21,6 +21,7 @@ use crate::jobs::records::{JobProgress, JobStore, StoredJob};
 use crate::model::job::{JOB_LABEL_BYTES_MAX, JobId, JobState};
 use crate::model::job_list::JobScope;
 use crate::os::fs::nfs;
+use crate::scheduler::dispatch::limits::name_before_parameters;
 
 /// With fewer characters, a mistyped name would too often be the start of some id.
 const PREFIX_CHARS_MIN: usize = 3;
@@ -346,12 +347,6 @@ fn find_by_name<'a>(word: &str, candidates: &'a [JobCandidate<'a>]) -> Vec<&'a J
         return matches;
     }
     candidates.iter().filter(|job| name_before_parameters(job.name) == Some(word)).collect()
-}
-
-/// The `train` of `train lr=0.1`, by which scripts select the runs of a Hydra sweep.
-fn name_before_parameters(name: &str) -> Option<&str> {
-    let (first_word, rest) = name.trim().split_once(' ')?;
-    rest.contains('=').then_some(first_word)
 }
 
 /// Parses a shell pattern. It rewrites `**` and `[^`, because the glob crate reserves `**` for paths and negates only

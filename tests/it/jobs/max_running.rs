@@ -10,12 +10,16 @@ use super::fixture::{Caller, Cluster, wait_until_ended};
 use crate::command::Outcome;
 use crate::support::wait::{ensure, eventually};
 
-/// Submits a job that adds `+TAG` to the file `events`, and `-TAG` once `finish.TAG` or `finish` exists.
+/// Adds `+TAG` to the file `events`, and `-TAG` once `finish.TAG` or `finish` exists.
+fn script(tag: &str) -> String {
+    let wait = format!("timeout 100 sh -c 'until [ -e finish.{tag} -o -e finish ]; do sleep 0.1; done'");
+    format!("echo +{tag} >>events; {wait}; echo -{tag} >>events; test ! -e fail")
+}
+
+/// Submits the [`script`], and returns the job's id.
 #[track_caller]
 fn submit(cluster: &Cluster, options: &str, tag: &str) -> String {
-    let wait = format!("timeout 100 sh -c 'until [ -e finish.{tag} -o -e finish ]; do sleep 0.1; done'");
-    let script = format!("echo +{tag} >>events; {wait}; echo -{tag} >>events; test ! -e fail");
-    let outcome = cluster.run(&format!("run --detach {options}"), &script);
+    let outcome = cluster.run(&format!("run --detach {options}"), &script(tag));
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
     outcome.stdout.trim().to_owned()
 }
@@ -60,6 +64,22 @@ fn most_running(events: &[String]) -> i32 {
 fn held_jobs_start_in_order_without_a_command() {
     let cluster = Cluster::start(&[0, 0]);
     let ids = ["a", "b", "c"].map(|tag| submit(&cluster, "--name fit --max-running 1 --exclude node1", tag));
+    wait_for_events(&cluster, 1);
+    wait_until_held(&cluster, &ids[2], 1);
+
+    create(&cluster, "finish");
+    assert_eq!(wait_for_events(&cluster, 6), ["+a", "-a", "+b", "-b", "+c", "-c"]);
+}
+
+#[test]
+fn runs_of_a_hydra_sweep_count_together() {
+    let cluster = Cluster::start(&[0, 0]);
+    let submit_run = |tag: &str| {
+        let mut command = cluster.hosts[0].job_command("run --detach --max-running 1 --exclude node1 --name");
+        command.arg(format!("train lr={tag}")).args(["--", "sh", "-c", &script(tag)]);
+        Caller::spawn(command.current_dir(cluster.directory.path())).finish().stdout.trim().to_owned()
+    };
+    let ids = ["a", "b", "c"].map(submit_run);
     wait_for_events(&cluster, 1);
     wait_until_held(&cluster, &ids[2], 1);
 
