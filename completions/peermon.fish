@@ -85,6 +85,7 @@ complete -c peermon -n "__fish_peermon_needs_command" -f -a "run" -d 'Run a comm
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "jobs" -d 'List your jobs, or everyone\'s'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "logs" -d 'Print the output of a detached job'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "cancel" -d 'End your waiting or running jobs'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "limit" -d 'Slow down, pause or release your queued jobs'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "wait" -d 'Wait for detached jobs and return their exit status'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "rerun" -d 'Submit failed or cancelled detached jobs again'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "workers" -d 'Keep a command running on N idle hosts'
@@ -429,6 +430,10 @@ complete -c peermon -n "__fish_peermon_using_subcommand cancel" -l failed -d 'Se
 complete -c peermon -n "__fish_peermon_using_subcommand cancel" -l force -d 'Dismiss detached jobs whose host is gone for good'
 complete -c peermon -n "__fish_peermon_using_subcommand cancel" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand cancel" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand limit" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand limit" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand limit" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand limit" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand wait" -l state -d 'Select only jobs in these states, such as waiting,running' -r -f -a "(__peermon_list printf '%s\\n' running waiting stalled failed timeout lost cancelled done)"
 complete -c peermon -n "__fish_peermon_using_subcommand wait" -s t -l timeout -d 'Give up after TIME, such as 10m, and exit with 124; the jobs continue' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand wait" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
@@ -444,6 +449,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l time -d 'Repla
 complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l memory -d 'Replace the reserved memory, such as 32G' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l gpu -d 'Replace the reserved GPUs: 2, 24G, 2x24G or a100:2' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l cpus -d 'Replace the number of reserved CPUs' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l max-running -d 'Replace the limit on running jobs with the same name' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l env -d 'Pass or set an environment variable; may be repeated' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l exclude -d 'Replace the excluded hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand rerun" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
@@ -893,6 +899,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand run" -a "(__peermon_comm
 complete -c peermon -n "__fish_peermon_using_subcommand jobs" -f -a "(__peermon_output jobs --words any)"
 complete -c peermon -n "__fish_peermon_using_subcommand logs" -f -a "(__peermon_output jobs --words detached)"
 complete -c peermon -n "__fish_peermon_using_subcommand cancel" -f -a "(__peermon_output jobs --words unfinished)"
+complete -c peermon -n "__fish_peermon_using_subcommand limit" -f -a "(__peermon_output jobs --words unfinished)"
 complete -c peermon -n "__fish_peermon_using_subcommand wait" -f -a "(__peermon_output jobs --words detached)"
 complete -c peermon -n "__fish_peermon_using_subcommand rerun" -f -a "(__peermon_output jobs --words detached)"
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -a "(__peermon_command)"

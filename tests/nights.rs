@@ -17,6 +17,7 @@ mod reservations {
     mod nights;
     mod runner;
     mod scenario;
+    mod steering;
     mod users;
 }
 

@@ -18,6 +18,7 @@ use super::hold::args::HoldArgs;
 use super::inventory::args::InventoryArgs;
 use super::invite::args::{InviteArgs, JoinArgs};
 use super::jobs::args::JobsArgs;
+use super::limit::args::LimitArgs;
 use super::logs::args::LogsArgs;
 use super::mpigen::args::MpigenArgs;
 use super::net::args::NetArgs;
@@ -85,6 +86,8 @@ pub enum Command {
     Logs(LogsArgs),
     /// End your waiting or running jobs
     Cancel(CancelArgs),
+    /// Slow down, pause or release your queued jobs
+    Limit(LimitArgs),
     /// Wait for detached jobs and return their exit status
     Wait(WaitArgs),
     /// Submit failed or cancelled detached jobs again

@@ -8,7 +8,7 @@ use super::invocation::Program;
 const COMMAND_GROUPS: [(&str, &[&str]); 4] = [
     ("Getting started", &["demo", "daemon"]),
     ("Everyday use", &["ssh", "mpigen", "dns-update", "top", "query", "gpus", "show", "status", "history", "events"]),
-    ("Running work", &["run", "jobs", "logs", "cancel", "wait", "rerun", "workers", "ssh-config", "connect"]),
+    ("Running work", &["run", "jobs", "logs", "cancel", "limit", "wait", "rerun", "workers", "ssh-config", "connect"]),
     ("Integrations", &["serve", "inventory", "completions"]),
 ];
 

@@ -28,6 +28,7 @@ pub mod invocation;
 mod jobs;
 mod join;
 mod keygen;
+mod limit;
 mod logs;
 mod mpigen;
 mod net;
@@ -102,7 +103,7 @@ fn enable_debug_log(command: &Command) {
     let has_debug_log = match command {
         Command::Ssh(_) | Command::Mpigen(_) | Command::DnsUpdate(_) => true,
         Command::Run(_) | Command::Workers(_) | Command::Rerun(_) => true,
-        Command::Jobs(_) | Command::Logs(_) | Command::Cancel(_) | Command::Wait(_) => true,
+        Command::Jobs(_) | Command::Logs(_) | Command::Cancel(_) | Command::Limit(_) | Command::Wait(_) => true,
         Command::Hold(args) => matches!(args.step, HoldStep::Launch { .. } | HoldStep::Rerun),
         _ => false,
     };
@@ -131,6 +132,7 @@ fn run(command: Command, console: &Console) -> Result<Exit, Failure> {
         Command::Jobs(args) => jobs::run(&args, console),
         Command::Logs(args) => logs::run(&args, console),
         Command::Cancel(args) => cancel::run(&args, console),
+        Command::Limit(args) => limit::run(&args, console),
         Command::Wait(args) => wait::run(&args, console),
         Command::Rerun(args) => rerun::run(&args, console),
         Command::Workers(args) => workers::run(&args, console),

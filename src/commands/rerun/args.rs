@@ -6,7 +6,7 @@ use clap::{Args, ValueEnum};
 use crate::cli::args::ClientArgs;
 use crate::commands::help;
 use crate::commands::run::args::{parse_cpus, parse_memory_mib};
-use crate::config::values::TimeLimit;
+use crate::config::values::{Count, TimeLimit};
 use crate::facts::GpuRequest;
 use crate::jobs::caller::environment::EnvVarArg;
 use crate::jobs::lookup::StateFilter;
@@ -47,6 +47,9 @@ pub struct RerunArgs {
     /// Replace the number of reserved CPUs
     #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = checked(parse_cpus))]
     pub cpus: Option<String>,
+    /// Replace the limit on running jobs with the same name
+    #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = checked(str::parse::<Count>))]
+    pub max_running: Option<String>,
     /// Pass or set an environment variable; may be repeated
     #[arg(long, value_name = "NAME[=VALUE]", value_parser = OsStringValueParser::new().try_map(|text| EnvVarArg::parse(&text)))]
     pub env: Vec<EnvVarArg>,

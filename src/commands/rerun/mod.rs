@@ -93,6 +93,11 @@ fn resubmit_all(
     for id in &selection.ids {
         let result = require_record(&selection.snapshot, *id, "command").and_then(|record| {
             check_state(session, &selection.snapshot, jobs[id], args.force)?;
+            if args.max_running.is_some() && record.name.is_empty() {
+                let message = format!("job {id} has no --name, which --max-running needs");
+                return Err(Failure::new(Exit::Failed, message, "rerun it without that option"));
+            }
+
             let is_explicit = selection.explicit_ids.contains(id);
             // Repeated login failures skip every job with that login. Other failures skip only jobs not given by id.
             if failures.has_login_failed(record) || !is_explicit && failures.have_similar_jobs_failed(record) {

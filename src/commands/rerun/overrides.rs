@@ -21,8 +21,13 @@ pub(super) struct Overrides {
 
 impl Overrides {
     pub fn new(args: &RerunArgs) -> Result<Self, Failure> {
-        let amounts =
-            [("--time", &args.time), ("--memory", &args.memory), ("--gpu", &args.gpu), ("--cpus", &args.cpus)];
+        let amounts = [
+            ("--time", &args.time),
+            ("--memory", &args.memory),
+            ("--gpu", &args.gpu),
+            ("--cpus", &args.cpus),
+            ("--max-running", &args.max_running),
+        ];
         let mut options: Vec<_> =
             amounts.into_iter().filter_map(|(name, value)| Some((name, value.clone()?))).collect();
         options.extend(args.exclude.iter().map(|hosts| ("--exclude", hosts.clone())));

@@ -7,7 +7,11 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use super::stop::JobOwners;
-use super::{Action, LiveDetails, OTHER_HOST_PREFIX, Outcome, Outcomes, REPLY_BANNER, Request, TargetJob, log, stop};
+use super::{
+    Action, LimitReply, LiveDetails, OTHER_HOST_PREFIX, Outcome, Outcomes, REPLY_BANNER, Request, TargetJob,
+    UNKNOWN_REQUEST_PREFIX, log, stop,
+};
+use crate::cli::console::Console;
 use crate::client::DaemonSelector;
 use crate::config::Environment;
 use crate::jobs::detached;
@@ -16,6 +20,7 @@ use crate::jobs::execution::usage::published::MemoryUse;
 use crate::jobs::find_daemon::DaemonLocator;
 use crate::jobs::frames::CANCEL_SIGNAL;
 use crate::jobs::ignore_error;
+use crate::jobs::lookup::select::unfinished_records;
 use crate::jobs::records::{
     EndRecord, HostProcess, JobProgress, JobRecord, JobStore, RecordError, StoredJob, local_hostname,
 };
@@ -29,7 +34,7 @@ pub(crate) fn serve() -> io::Result<()> {
     let mut line = String::new();
     io::stdin().read_line(&mut line)?;
     let request = serde_json::from_str(&line)
-        .map_err(|error| io::Error::other(format!("cannot read the request ({error}); is this peermon older?")))?;
+        .map_err(|error| io::Error::other(format!("{UNKNOWN_REQUEST_PREFIX} ({error}); is this peermon older?")))?;
 
     let mut stdout = io::stdout().lock();
     writeln!(stdout, "\n{REPLY_BANNER}")?;
@@ -46,7 +51,26 @@ pub(crate) fn serve() -> io::Result<()> {
             let reply = serde_json::to_string(&LiveDetails { note, memory: MemoryUse::read(id, pid) })?;
             write!(stdout, "{reply}")
         }
+        Request::Limit { words, limit, store } => {
+            let stores = [JobStore::at(store.into()), JobStore::open(&Environment::of_process())?];
+            write!(stdout, "{}", serde_json::to_string(&change_limit(&stores, &words, limit))?)
+        }
     }
+}
+
+/// Uses the first of `stores` in which `words` mean any job that was submitted here.
+fn change_limit(stores: &[JobStore], words: &[String], limit: Option<u32>) -> LimitReply {
+    let host = local_hostname();
+    for store in stores.iter().filter(|store| nfs::exists(store.path())) {
+        let jobs = unfinished_records(store, words)
+            .map_err(|error| format!("cannot read {}: {error}", store.path().display()))?;
+        let own_jobs: Vec<&StoredJob> = jobs.iter().filter(|job| job.record.origin == host).collect();
+        if !own_jobs.is_empty() {
+            let console = Console::new("peermon limit");
+            return detached::limit::change(store, &own_jobs, limit, &console).map_err(|failure| failure.message);
+        }
+    }
+    Ok(detached::limit::LimitReport::default())
 }
 
 fn serve_log(path: &Path, last_lines: Option<u64>, writer: Option<&HostProcess>) -> io::Result<()> {

@@ -1,4 +1,4 @@
-//! Checks, cancels and reads jobs on the host that runs them.
+//! Checks, cancels and reads jobs on the host that runs them, and limits jobs on the host that has submitted them.
 //!
 //! A command calls [`host`] directly for this host. For another it uses [`remote`], which logs in as the user and runs
 //! `peermon hold job`. That reads one [`Request`], a line of JSON, and prints [`REPLY_BANNER`] and the reply. The
@@ -15,6 +15,7 @@ use std::ffi::OsString;
 
 use serde::{Deserialize, Serialize};
 
+use super::detached::limit::LimitReport;
 use super::execution::usage::published::MemoryUse;
 use super::find_daemon::DaemonLocator;
 use super::records::{EndRecord, HostProcess};
@@ -25,6 +26,9 @@ const REPLY_BANNER: &str = "peermon-job-reply-1";
 
 /// Starts the reason in [`Outcome::Failed`] if a host is asked about another host's job.
 const OTHER_HOST_PREFIX: &str = "the login reached";
+
+/// Starts the error of a host that does not know a request.
+const UNKNOWN_REQUEST_PREFIX: &str = "cannot read the request";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Request {
@@ -37,7 +41,15 @@ enum Request {
     /// The reply is [`LiveDetails`] as JSON, with the job's *note*, if any: a line that explains why it is still
     /// running. `pid` is the job's supervisor.
     Note { id: JobId, pid: u32 },
+    /// Changes the limit of the jobs that `words` mean and that were submitted on the host. The reply is a
+    /// [`LimitReply`], as JSON.
+    ///
+    /// The host selects the jobs itself. Without a shared home, the caller cannot see those that await a retry.
+    Limit { words: Vec<String>, limit: Option<u32>, store: OsString },
 }
+
+/// The error is a message.
+type LimitReply = Result<LimitReport, String>;
 
 /// What only its host knows about a running job.
 #[derive(Debug, Serialize, Deserialize)]

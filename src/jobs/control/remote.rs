@@ -14,10 +14,14 @@ use crossbeam::atomic::AtomicCell;
 use crossbeam::channel::{Receiver, RecvTimeoutError, bounded};
 
 use super::concurrency::LoginPermit;
-use super::{Action, LiveDetails, OTHER_HOST_PREFIX, Outcome, Outcomes, REPLY_BANNER, Request, TargetJob};
+use super::{
+    Action, LimitReply, LiveDetails, OTHER_HOST_PREFIX, Outcome, Outcomes, REPLY_BANNER, Request, TargetJob,
+    UNKNOWN_REQUEST_PREFIX,
+};
 use crate::cli::settings::LoadedSettings;
 use crate::client::DaemonSelector;
 use crate::jobs::caller::bootstrap;
+use crate::jobs::detached::limit::LimitReport;
 use crate::jobs::find_daemon::DaemonLocator;
 use crate::jobs::frames::HEARTBEAT_INTERVAL;
 use crate::jobs::records::{HostProcess, JobStore, SshArgs};
@@ -174,6 +178,24 @@ impl RemoteHost {
     pub fn fetch_details(self, id: JobId, pid: u32) -> Result<LiveDetails, RemoteError> {
         let request = Request::Note { id, pid };
         self.send_request(&request, Some(NON_INTERACTIVE_TIMEOUT), |reply| Ok(serde_json::from_reader(reply)?))
+    }
+
+    /// Changes the limit of the jobs that `words` mean and that were submitted on this host.
+    pub fn change_limit(
+        self,
+        words: &[String],
+        limit: Option<u32>,
+        store: &JobStore,
+    ) -> Result<LimitReport, RemoteError> {
+        let request = Request::Limit { words: words.to_vec(), limit, store: store.path().into() };
+        let timeout = (!self.may_prompt).then_some(NON_INTERACTIVE_TIMEOUT);
+        match self.send_request::<LimitReply>(&request, timeout, |reply| Ok(serde_json::from_reader(reply)?)) {
+            Ok(reply) => reply.map_err(RemoteError::Failed),
+            Err(RemoteError::Failed(reason)) if reason.starts_with(UNKNOWN_REQUEST_PREFIX) => {
+                Err(RemoteError::Failed("its peermon is older than 4.1.0, and must be upgraded first".to_owned()))
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Copies a file or its last lines to `output`, and what is appended to it while `writer` runs.

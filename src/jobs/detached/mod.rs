@@ -12,10 +12,12 @@
 //! keeps failing to log in. The pause doubles from 5 minutes to an hour.
 
 mod cancellation;
+mod confirmation;
 mod crontab;
 mod kerberos;
 pub mod launch;
 mod launch_process;
+pub mod limit;
 mod logins;
 mod precheck;
 pub mod queries;
@@ -41,7 +43,7 @@ pub(super) use saved_script::TEXT_VAR as SCRIPT_TEXT_VAR;
 pub(crate) use submission::Submission;
 pub(crate) use survey::SurveyReport;
 
-use super::records::{HostProcess, JobRecord, JobStore, local_hostname};
+use super::records::{ChangedLimits, HostProcess, JobLimit, JobRecord, JobStore, RecordError, local_hostname};
 use crate::cli::console::Console;
 use crate::cli::exit::Failure;
 use crate::cli::render::units::format_duration;
@@ -61,6 +63,7 @@ pub(crate) struct StalledJobs {
     is_runner_dead: bool,
     is_runner_of_other_boot: bool,
     delay_causes: BTreeMap<JobId, String>,
+    limits: Result<ChangedLimits, RecordError>,
 }
 
 impl StalledJobs {
@@ -79,9 +82,21 @@ impl StalledJobs {
             return Some(message);
         }
 
+        match &self.limits {
+            Ok(_) => {}
+            Err(error @ RecordError::Damaged { .. }) => {
+                return Some(format!("{error}; remove it, which undoes every 'peermon limit'"));
+            }
+            Err(error) => return Some(error.to_string()),
+        }
+
         let is_on_clone = is_listed && self.is_runner_of_other_boot;
         (self.is_runner_dead && !is_on_clone)
             .then(|| format!("{} has rebooted, or the process that starts jobs was ended", self.origin))
+    }
+
+    pub fn is_paused(&self, record: &JobRecord) -> bool {
+        self.limits.as_ref().is_ok_and(|limits| limits.current(&JobLimit::submitted(record)) == Some(0))
     }
 
     /// Why no host can start the waiting job `id` at present, or else why it avoids some hosts.
@@ -116,6 +131,7 @@ pub(crate) fn stalled(store: &JobStore, origin: &str) -> StalledJobs {
         is_runner_dead,
         is_runner_of_other_boot,
         delay_causes,
+        limits: store.changed_limits(origin),
     }
 }
 

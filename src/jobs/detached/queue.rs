@@ -11,9 +11,10 @@
 //! | `ID.reason` | why it is stalled |
 //! | `ID.skipped` | the hosts that its launch does not ask at present |
 //! | `log`, `log.1` | the decisions and errors of the runner and its launches |
-//! | `delays` | the [`DelayedJobs`] that no host can start at present, or that `--max-running` holds |
+//! | `delays` | the [`DelayedJobs`] that no host can start at present, or that a limit holds |
 //! | `tally` | at least one byte for each job, so that a submission need not list a long queue |
 //! | `runner`, `runners/BOOT_ID` | the latest runner's process, and that of each machine with this host name |
+//! | `unconfirmed/` | one file for each `peermon limit` that waits for the runner |
 //! | `logins/` | what is known about unattended logins |
 //! | `queries/` | the refused logins of job commands |
 //!
@@ -78,7 +79,7 @@ pub(super) struct DelayedJobs {
     /// Unix time. `None` during the check.
     pub next_check_at: Option<u64>,
     pub jobs: BTreeSet<JobId>,
-    /// Whether `--max-running` holds the jobs, which then need no check.
+    /// Whether a limit holds the jobs, which then need no check.
     #[serde(default)]
     pub is_held: bool,
 }

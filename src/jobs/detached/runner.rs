@@ -20,6 +20,7 @@ use nix::sys::signal::Signal;
 use nix::unistd::setsid;
 use signal_hook::iterator::Signals;
 
+use super::confirmation::Requests;
 use super::launch_process::LaunchProcess;
 use super::logins::{LoginHistory, Refusals};
 use super::queue::{DelayedJobs, Queue, QueueListing, RELAUNCH_SIGNAL, WAKE_SIGNAL};
@@ -35,7 +36,9 @@ use crate::config::Environment;
 use crate::jobs::caller::status::io_error_mapper;
 use crate::jobs::control::administrator;
 use crate::jobs::kerberos;
-use crate::jobs::records::{EndRecord, HostProcess, JobProgress, JobStore, RecordError, local_hostname};
+use crate::jobs::records::{
+    ChangedLimits, EndRecord, HostProcess, JobLimit, JobProgress, JobStore, RecordError, local_hostname,
+};
 use crate::model::Timestamp;
 use crate::model::job::{JobId, JobRequest, JobState};
 use crate::os::process::{background, executable};
@@ -52,6 +55,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The longest sleep while a job is held. The end of a running job does not wake the runner.
 const HELD_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The longest sleep while `peermon limit` waits for an earlier runner's launch to end.
+const ORPHAN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Collects the wake-ups of a burst, because each pass reads the whole queue.
 const SCAN_INTERVAL_MIN: Duration = Duration::from_millis(20);
@@ -123,6 +129,7 @@ pub(crate) fn run(store: JobStore) -> io::Result<()> {
         registrations: BTreeMap::new(),
         launches: BTreeMap::new(),
         dispatcher: Dispatcher::default(),
+        limits: ChangedLimits::default(),
         unwritten_ends: BTreeMap::new(),
         next_refusal_check: clock::now().after(Backoff::REFUSED_LOGIN.pause(1)),
         stalled_retry_count: 0,
@@ -185,6 +192,7 @@ struct Runner {
     registrations: BTreeMap<SavedDaemonSelector, DaemonRegistration>,
     launches: BTreeMap<JobId, LaunchProcess>,
     dispatcher: Dispatcher,
+    limits: ChangedLimits,
     retries: Retries,
     started_jobs: StartedJobs,
     survey: Survey,
@@ -196,7 +204,7 @@ struct Runner {
     log: RunnerLog,
     published_reasons: Publication,
     /// Launch processes that are ending, or that coordinate a running job.
-    children_to_reap: Vec<Child>,
+    children_to_reap: Vec<(JobId, Child)>,
     sender: Sender<Notice>,
 }
 
@@ -204,6 +212,7 @@ struct WaitingJob {
     request: JobRequest,
     submitted: SystemTime,
     daemon: SavedDaemonSelector,
+    submitted_limit: JobLimit,
 }
 
 /// What follows a pass.
@@ -253,6 +262,7 @@ impl Runner {
         if self.claim_queue()? == Role::Replaced {
             return Ok(NextStep::Exit);
         }
+        let requests = Requests::find(&self.queue);
         Cancellation::apply_announced(&self.store);
         for id in administrator::cancelled_jobs() {
             if self.jobs.contains_key(&id) {
@@ -267,12 +277,16 @@ impl Runner {
         let result = self.retries.update(|id| self.jobs.contains_key(&id), &mut self.log);
         self.log.check("watch the jobs that have retries", result);
 
+        self.read_limits()?;
         let is_finished = self.read_queue()? == QueueContents::Empty
             && !retries::is_any_possible(&self.store)?
             && self.stalled_jobs_to_retry().is_empty();
         self.count_running_jobs()?;
         self.start_due_survey();
         self.publish_reasons();
+        if !self.stopping_jobs().iter().any(|id| self.dispatcher.is_held(*id)) {
+            requests.confirm();
+        }
         if is_finished {
             return self.leave_queue();
         }
@@ -280,7 +294,13 @@ impl Runner {
         let turns = self.register_jobs();
         self.handle(Event::Turns(turns));
 
-        let longest = if self.held_jobs().next().is_some() { HELD_POLL_INTERVAL } else { POLL_INTERVAL };
+        let longest = if requests.must_poll() {
+            ORPHAN_POLL_INTERVAL
+        } else if self.jobs_awaiting_an_end().next().is_some() {
+            HELD_POLL_INTERVAL
+        } else {
+            POLL_INTERVAL
+        };
         Ok(NextStep::Sleep(self.dispatcher.time_until_next_check(clock::now()).unwrap_or(longest).min(longest)))
     }
 
@@ -313,9 +333,36 @@ impl Runner {
         })
     }
 
+    /// The held jobs that are not paused, and so can start when a running job ends.
+    fn jobs_awaiting_an_end(&self) -> impl Iterator<Item = JobId> {
+        self.held_jobs().filter(|(_, limit)| *limit > 0).map(|(id, _)| id)
+    }
+
+    /// The jobs whose launch was stopped, and had not ended when this pass began.
+    fn stopping_jobs(&self) -> BTreeSet<JobId> {
+        self.children_to_reap.iter().map(|(id, _)| *id).collect()
+    }
+
     fn stalled_jobs(&self) -> BTreeSet<JobId> {
         let stalled = self.dispatcher.states().iter().filter(|(_, state)| **state == WaitState::Stalled);
         stalled.map(|(id, _)| *id).collect()
+    }
+
+    /// Tells the dispatcher which limits have changed. While they cannot be read, no further job is launched, because
+    /// it may be paused.
+    fn read_limits(&mut self) -> io::Result<()> {
+        let limits = self.store.changed_limits(&local_hostname()).map_err(io::Error::other)?;
+        if limits == self.limits {
+            return Ok(());
+        }
+
+        self.log.add("the user has changed limits");
+        let to_event =
+            |(id, job): (&JobId, &WaitingJob)| Event::LimitChanged(*id, limits.current(&job.submitted_limit));
+        let events: Vec<Event> = self.jobs.iter().map(to_event).collect();
+        events.into_iter().for_each(|event| self.handle(event));
+        self.limits = limits;
+        Ok(())
     }
 
     fn count_running_jobs(&mut self) -> io::Result<()> {
@@ -328,13 +375,13 @@ impl Runner {
         if !self.dispatcher.would_hold_all(&self.started_jobs.count()) {
             self.started_jobs.search(|id| self.jobs.contains_key(&id))?;
         }
-        self.handle(Event::Counted(self.started_jobs.count()));
+        self.handle(Event::Counted { running: self.started_jobs.count(), stopping: self.stopping_jobs() });
         Ok(())
     }
 
     /// Asks about the attempts that may be retried, and the running jobs for which held ones wait.
     fn start_due_survey(&mut self) {
-        let held_jobs = self.held_jobs().map(|(id, _)| &self.jobs[&id]);
+        let held_jobs = self.jobs_awaiting_an_end().map(|id| &self.jobs[&id]);
         let held_by_name: BTreeMap<&str, &WaitingJob> =
             held_jobs.map(|job| (counted_name(&job.request.label), job)).collect();
         let awaited_jobs = self.started_jobs.iter().filter_map(|(&id, started)| {
@@ -371,7 +418,9 @@ impl Runner {
                 let result = self.start_launch_process(id, &decision);
                 return result.err().map(|result| Event::LaunchEnded(id, result));
             }
-            Decision::Stop(_) => self.children_to_reap.extend(self.launches.remove(&id).map(LaunchProcess::stop)),
+            Decision::Stop(_) => {
+                self.children_to_reap.extend(self.launches.remove(&id).map(|launch| (id, launch.stop())))
+            }
             Decision::Delay { .. } | Decision::Release => story::record(&self.store, id, &decision),
             Decision::Fail(reason) => self.fail_job(id, reason),
         }
@@ -472,7 +521,7 @@ impl Runner {
     }
 
     fn reap_launch_processes(&mut self) {
-        self.children_to_reap.retain_mut(|child| matches!(child.try_wait(), Ok(None)));
+        self.children_to_reap.retain_mut(|(_, child)| matches!(child.try_wait(), Ok(None)));
         let results: Vec<(JobId, LaunchResult)> =
             self.launches.iter_mut().filter_map(|(id, launch)| Some((*id, launch.try_finish()?))).collect();
 
@@ -569,10 +618,11 @@ impl Runner {
             message if error.raw_os_error().is_some() => LoadError::Temporary(message),
             message => LoadError::Unusable(message),
         })?;
-        self.handle(Event::Submitted(to_queued_job(&submission)));
+        let submitted_limit = JobLimit::submitted(&submission.record);
+        self.handle(Event::Submitted(to_queued_job(&submission, self.limits.current(&submitted_limit))));
 
         let Submission { request, submitted, daemon, .. } = submission;
-        self.jobs.insert(id, WaitingJob { request, submitted, daemon });
+        self.jobs.insert(id, WaitingJob { request, submitted, daemon, submitted_limit });
         Ok(())
     }
 
@@ -626,7 +676,7 @@ impl Runner {
     }
 }
 
-fn to_queued_job(submission: &Submission) -> QueuedJob {
+fn to_queued_job(submission: &Submission, max_running: Option<u32>) -> QueuedJob {
     QueuedJob {
         id: submission.record.id,
         shape: submission.request.shape,
@@ -634,7 +684,7 @@ fn to_queued_job(submission: &Submission) -> QueuedJob {
         submitted_at: clock::now().before(age(submission.submitted)),
         sequence: submission.submitted.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as u64,
         name: submission.request.label.clone(),
-        max_running: submission.record.max_running(),
+        max_running,
         wait_limit: submission.wait_limit,
     }
 }
@@ -649,7 +699,7 @@ fn describe_delayed(group: &DelayedGroup) -> DelayedJobs {
 }
 
 fn describe_held((limit, jobs): (&u32, &BTreeSet<JobId>)) -> DelayedJobs {
-    let cause = format!("held by --max-running {limit}");
+    let cause = if *limit == 0 { "paused".to_owned() } else { format!("held by --max-running {limit}") };
     DelayedJobs { cause, next_check_at: None, jobs: jobs.clone(), is_held: true }
 }
 

@@ -260,7 +260,7 @@ fn needs_new_runner(pid: i32, submission: &Submission, may_start_locally: bool) 
 }
 
 /// The old runner exits when it finds that another has registered itself.
-fn replace_runner(store: &JobStore, queue: &Queue) -> Result<(), Failure> {
+pub(super) fn replace_runner(store: &JobStore, queue: &Queue) -> Result<(), Failure> {
     let Some(old) = queue.runner() else { return Ok(()) };
     for _ in 0..RUNNER_REPLACEMENTS_MAX {
         queue.clear_runner();
@@ -282,7 +282,7 @@ fn context_warning(submission: &Submission, queue: &Queue) -> Option<String> {
     ))
 }
 
-fn runs_other_executable(pid: i32) -> bool {
+pub(super) fn runs_other_executable(pid: i32) -> bool {
     let identify = |path: &str| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
     identify(&format!("/proc/{pid}/exe")).is_some_and(|file| Some(file) != identify("/proc/self/exe"))
 }

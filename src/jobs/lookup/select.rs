@@ -8,6 +8,7 @@
 //! job is *recent* until a week after its end.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::path::Path;
 
 use super::attempts::awaits_retry;
@@ -63,7 +64,7 @@ pub(crate) struct JobCandidate<'a> {
     pub is_unfinished: bool,
     /// A daemon also lists an ended job that has left processes.
     is_listed: bool,
-    has_record: bool,
+    pub has_record: bool,
     is_in_latest_batch: bool,
     has_been_rerun: bool,
     is_unseen_failure: bool,
@@ -208,6 +209,25 @@ pub(crate) fn select(
 
     snapshot.retain_jobs(&ids.iter().copied().collect());
     Ok(Selection { snapshot, ids, explicit_ids, failures, is_incomplete })
+}
+
+/// The unfinished jobs that `words` mean, judged by this host's records alone. A word that matches nothing is ignored.
+pub(crate) fn unfinished_records(store: &JobStore, words: &[String]) -> io::Result<Vec<StoredJob>> {
+    let stored = store.load_all()?.into_iter().flat_map(|(_, job)| job).collect();
+    let mut snapshot = JobSnapshot { stored, ..JobSnapshot::default() };
+    let candidates = candidates(store, &snapshot);
+
+    let mut ids = BTreeSet::new();
+    for found in words.iter().flat_map(|word| find_jobs(word, &candidates, Scope::Unfinished)) {
+        match found {
+            Match::Id(id) => ids.extend([id]),
+            Match::Names(found_ids) => ids.extend(found_ids),
+        }
+    }
+
+    let unfinished_ids = candidates.iter().filter(|job| job.is_unfinished).map(|job| job.id).collect();
+    snapshot.retain_jobs(&(&ids & &unfinished_ids));
+    Ok(snapshot.stored)
 }
 
 fn failures_among<'a>(jobs: &[&JobCandidate], snapshot: &'a JobSnapshot, filter: &StateFilter) -> Vec<&'a StoredJob> {

@@ -34,6 +34,8 @@ pub(crate) struct Job {
     pub note: Option<String>,
     /// Whether the job counts as running although no daemon lists it and its host cannot be asked.
     pub is_presumed_running: bool,
+    /// Whether it waits with a limit of 0.
+    pub is_paused: bool,
 }
 
 impl Job {
@@ -79,7 +81,8 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
     for summary in &snapshot.list.jobs {
         let is_own_running_job = summary.is_own && summary.state == JobState::Running;
         let note = if is_own_running_job { session.store.note(summary.id) } else { None };
-        jobs.insert(summary.id, Job { summary: summary.clone(), stored: None, note, is_presumed_running: false });
+        let job = Job { summary: summary.clone(), stored: None, note, is_presumed_running: false, is_paused: false };
+        jobs.insert(summary.id, job);
     }
 
     for mut stored in snapshot.stored.iter().cloned() {
@@ -98,12 +101,14 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
 
         let mut stall_reason = None;
         let mut delay_cause = None;
+        let mut is_paused = false;
         if stored.progress == JobProgress::Waiting {
             let stalled_jobs = stalled_jobs_by_origin
                 .entry(origin.clone())
                 .or_insert_with(|| detached::stalled(&session.store, &origin));
             stall_reason = stalled_jobs.reason(id, listed(id).is_some());
             delay_cause = stalled_jobs.delay_cause(id);
+            is_paused = stalled_jobs.is_paused(&stored.record);
         }
         // The job may only look stalled because it has just started, and the queue's process has exited.
         if stall_reason.is_some()
@@ -143,7 +148,7 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
         }
 
         let job = merge_record_and_summary(stored, listed(id), (state, note), &user, snapshot);
-        jobs.insert(id, Job { is_presumed_running: is_unconfirmed && state == JobState::Running, ..job });
+        jobs.insert(id, Job { is_presumed_running: is_unconfirmed && state == JobState::Running, is_paused, ..job });
     }
 
     let mut jobs: Vec<Job> = jobs.into_values().collect();
@@ -249,7 +254,7 @@ fn merge_record_and_summary(
         pids: listed.map(|job| job.pids.clone()).unwrap_or_default(),
     };
 
-    let mut job = Job { summary, stored: Some(stored), note, is_presumed_running: false };
+    let mut job = Job { summary, stored: Some(stored), note, is_presumed_running: false, is_paused: false };
     if job.has_leftover_processes() {
         job.note = Some("it has left processes running; 'peermon cancel' ends them".to_owned());
     }

@@ -13,7 +13,8 @@ use crate::jobs::detached;
 use crate::jobs::records::{EndRecord, HostProcess, JobProgress, JobRecord, RecordError, local_hostname};
 use crate::model::Timestamp;
 use crate::model::job::{JobId, JobState};
-use crate::os::clock;
+use crate::os::{clock, shell};
+use crate::scheduler::dispatch::limits::counted_name;
 
 /// How often to call [`JobWatcher::progress`].
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -36,6 +37,7 @@ pub(crate) struct JobWatcher<'a> {
     /// The ends that surveys found, which a full disk may keep out of the records.
     ended_jobs: BTreeMap<JobId, JobProgress>,
     has_warned_of_stall: bool,
+    has_reported_pause: bool,
     next_runner_check_at: Timestamp,
     dead_runner: Option<HostProcess>,
 }
@@ -51,6 +53,7 @@ impl<'a> JobWatcher<'a> {
             lost_or_stalled_since: BTreeMap::new(),
             ended_jobs: BTreeMap::new(),
             has_warned_of_stall: false,
+            has_reported_pause: false,
             next_runner_check_at: now.after(CLUSTER_QUERY_INTERVAL_MAX),
             dead_runner: None,
         }
@@ -95,6 +98,14 @@ impl<'a> JobWatcher<'a> {
         let now = clock::now();
         if !matches!(state, JobState::Lost | JobState::Stalled) {
             self.lost_or_stalled_since.remove(&id);
+        }
+
+        if job.is_paused && !self.has_reported_pause {
+            self.has_reported_pause = true;
+            let name = shell::quote(counted_name(job.summary.label.as_deref().unwrap_or_default()));
+            self.session
+                .console
+                .info(format_args!("job {id} is paused; to release it, run: peermon limit {name} none"));
         }
 
         // The first call starts the grace period.

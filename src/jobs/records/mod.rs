@@ -17,6 +17,7 @@ mod attempts;
 mod cancellation;
 mod format;
 mod last_use;
+mod limits;
 mod notes;
 mod process;
 mod saved;
@@ -31,6 +32,7 @@ pub(crate) use cancellation::CancelRequest;
 pub(crate) use format::{
     EndRecord, JobProgress, JobRecord, RecordError, ResourceUsage, SshArgs, StartRecord, SubmissionDetails, rerun_id,
 };
+pub(crate) use limits::{ChangedLimits, JobLimit};
 pub(crate) use process::{HostProcess, local_hostname};
 pub(crate) use store::{JobStore, StoredJob};
 pub(crate) use unsaved::{retry_saving_end, retry_write};

@@ -49,6 +49,11 @@ impl JobStore {
         }
     }
 
+    /// Whether the submission of an unfinished job was kept.
+    pub fn has_saved_submission(&self, id: JobId) -> bool {
+        nfs::exists(&self.saved_path(id))
+    }
+
     /// Takes the right to rerun a job whose submission exists, or returns `None` if another process has it.
     pub fn lock_saved_submission(&self, id: JobId) -> io::Result<Option<Lock>> {
         lock::try_acquire(&self.saved_path(id))

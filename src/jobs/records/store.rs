@@ -321,7 +321,7 @@ fn create_file(path: &Path, contents: &impl Serialize) -> io::Result<bool> {
 }
 
 /// Returns `None` if the file does not exist.
-fn read_file<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, RecordError> {
+pub(super) fn read_file<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, RecordError> {
     match text_file::read_lossy(path) {
         Ok(text) => decode(&text, path).map(Some),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),

@@ -12,7 +12,7 @@ use std::time::Duration;
 use std::{fmt, mem};
 
 use super::delays::{Delays, Obstacle};
-use super::limits::{self, RunningCounts};
+use super::limits::{self, RunningCounts, counted_name};
 use super::slots::{self, LaunchCandidate};
 use crate::model::Timestamp;
 use crate::model::job::{HELD_SHAPE, JobId};
@@ -33,7 +33,7 @@ pub enum WaitState {
     /// No host can start its group of similar jobs. One job of the group makes periodic *checks*, which ask the hosts
     /// without starting anything.
     Delayed,
-    /// `--max-running` keeps the job from starting.
+    /// Its limit keeps the job from starting. With a limit of 0, the job is *paused*.
     Held { limit: u32 },
     /// The job is set aside until its user acts or its refused logins are repeated.
     Stalled,
@@ -51,7 +51,7 @@ pub struct QueuedJob {
     /// Grows with each submission. `submitted_at` is too inexact to order the jobs of one loop.
     pub sequence: u64,
     pub name: String,
-    /// `--max-running`
+    /// `--max-running`, or the limit that has replaced it.
     pub max_running: Option<u32>,
     /// `--wait`
     pub wait_limit: Option<Duration>,
@@ -66,9 +66,15 @@ pub enum Event {
     Removed(JobId),
     /// A launch or check that was not stopped has ended without starting the job.
     LaunchEnded(JobId, LaunchResult),
-    /// The running jobs have been counted. Only this event admits a job with a limit, so the count must include all
-    /// jobs that have been reported as removed and still run.
-    Counted(RunningCounts),
+    /// The user has replaced or lifted the job's limit. A new limit takes effect with the next [`Event::Counted`].
+    LimitChanged(JobId, Option<u32>),
+    /// The running jobs have been counted. Only this event admits a job with a limit.
+    Counted {
+        /// It must include all jobs that have been reported as removed and still run.
+        running: RunningCounts,
+        /// The jobs whose launch was stopped and has not ended, so that it may still start them.
+        stopping: BTreeSet<JobId>,
+    },
     /// The daemon lets these jobs ask for hosts.
     Turns(BTreeSet<JobId>),
     /// Logins that were refused may work now.
@@ -171,7 +177,8 @@ impl Dispatcher {
             }
             Event::Removed(id) => self.remove(id),
             Event::LaunchEnded(id, result) => self.handle_launch_end(now, id, result),
-            Event::Counted(running) => self.apply_limits(&running),
+            Event::LimitChanged(id, limit) => self.change_limit(id, limit),
+            Event::Counted { running, stopping } => self.apply_limits(&running, stopping),
             Event::Turns(ids) => {
                 self.assign_launches(now, &ids);
                 self.start_due_check(now);
@@ -232,12 +239,14 @@ impl Dispatcher {
         self.delays.time_until_next_check(now)
     }
 
-    fn is_admitted(&self, id: JobId) -> bool {
-        self.states.get(&id) == Some(&WaitState::Admitted)
+    /// Whether its limit keeps the job from starting.
+    #[must_use]
+    pub fn is_held(&self, id: JobId) -> bool {
+        matches!(self.states.get(&id), Some(WaitState::Held { .. }))
     }
 
-    fn is_held(&self, id: JobId) -> bool {
-        matches!(self.states.get(&id), Some(WaitState::Held { .. }))
+    fn is_admitted(&self, id: JobId) -> bool {
+        self.states.get(&id) == Some(&WaitState::Admitted)
     }
 
     /// The state of those jobs of `group` that are not held.
@@ -305,17 +314,34 @@ impl Dispatcher {
         limits::find_held(running, jobs.into_iter())
     }
 
-    fn apply_limits(&mut self, running: &RunningCounts) {
+    fn change_limit(&mut self, id: JobId, limit: Option<u32>) {
+        let Some(job) = self.jobs.get_mut(&id) else { return };
+        job.queued.max_running = limit;
+
+        let group = job.queued.group;
+        if limit.is_none() {
+            self.states.insert(id, self.group_state(group));
+        }
+    }
+
+    fn apply_limits(&mut self, running: &RunningCounts, mut stopping: BTreeSet<JobId>) {
         let held = self.find_held(running);
         for id in self.launches.clone() {
             if held.contains_key(&id) && !self.is_held(id) {
                 self.stop(id, StopReason::Held);
+                stopping.insert(id);
             }
         }
+
+        // No job gets a place while another of its name has lost one and may still start. Both could otherwise run.
+        stopping.retain(|id| held.contains_key(id));
+        let unsettled_names: BTreeSet<&str> =
+            stopping.iter().map(|id| counted_name(&self.jobs[id].queued.name)).collect();
 
         for (id, job) in &self.jobs {
             let state = match held.get(id) {
                 Some(&limit) => WaitState::Held { limit },
+                None if self.is_held(*id) && unsettled_names.contains(counted_name(&job.queued.name)) => continue,
                 None => self.group_state(job.queued.group),
             };
             self.states.insert(*id, state);
@@ -456,7 +482,7 @@ impl fmt::Display for Decision {
             Self::Stop(StopReason::LeftQueue) => f.write_str("left the queue"),
             Self::Stop(StopReason::SlotNeeded) => f.write_str("stopped looking: other jobs get a turn"),
             Self::Stop(StopReason::GroupDelayed) => f.write_str("stopped looking: a similar job cannot start"),
-            Self::Stop(StopReason::Held) => f.write_str("stopped looking: --max-running is reached"),
+            Self::Stop(StopReason::Held) => f.write_str("stopped looking: its limit is reached"),
             Self::Stop(StopReason::CredentialsChanged) => f.write_str("starting over: refused logins may work now"),
             Self::Delay { cause, pause } => write!(f, "delayed for {}s: {cause}", pause.as_secs()),
             Self::Release => f.write_str("no longer delayed"),

@@ -162,6 +162,11 @@ impl Lab {
         if states.len() != waiting.len() + stalled.len() || !states.iter().all(|(id, state)| is_true(id, state)) {
             self.report(Check::TrueReason, format!("the jobs of user {user} have the states {states:?}"));
         }
+
+        let mut launches = self.jobs.values().filter(|job| !job.is_running()).map(|job| &job.submission);
+        if launches.any(|job| job.stream.user == user && job.stream.max_running == Some(0)) {
+            self.report(Check::WithinLimit, format!("a paused job of user {user} looks for a host"));
+        }
     }
 
     fn is_at_limit(&self, job: &Submission) -> bool {

@@ -62,6 +62,8 @@ pub enum WorkloadEvent {
     /// The pause after a user's failed job ends.
     Retry(u32, JobId),
     Correct(usize),
+    /// The index is that of the scenario's changes.
+    ChangeLimit(usize),
     Fault,
     /// A pause ends, and must not be skipped.
     Wake,
@@ -196,6 +198,9 @@ impl Lab {
                     lab.plan(Length::Between(time, time), WorkloadEvent::Submit(index));
                 }),
             }
+        }
+        for (index, change) in scenario.limit_changes.iter().enumerate() {
+            lab.agenda.push(Reverse((change.at, WorkloadEvent::ChangeLimit(index))));
         }
         for (_, times) in &scenario.missing_keys {
             lab.wake_after(times.end);
@@ -466,6 +471,7 @@ impl Lab {
                 }
                 WorkloadEvent::Retry(user, id) => self.repeat(user, id, true),
                 WorkloadEvent::Correct(stream) => self.correct(stream),
+                WorkloadEvent::ChangeLimit(index) => self.change_limit(self.scenario.limit_changes[index]),
                 WorkloadEvent::Wake => {}
                 WorkloadEvent::Fault => {
                     self.inject_fault();

@@ -9,6 +9,7 @@ use super::nights::{
     random_night_with_limits, random_night_with_retries, run_checked, seeds, sweep,
 };
 use super::scenario::{HOUR, Length, MINUTE, Policy, Scenario, Stream};
+use super::steering::random_steered_night;
 
 #[test]
 fn random_nights_pass_all_checks() {
@@ -18,6 +19,11 @@ fn random_nights_pass_all_checks() {
 #[test]
 fn limited_nights_pass_all_checks() {
     assert_seeds_pass(random_night_with_limits);
+}
+
+#[test]
+fn steered_nights_pass_all_checks() {
+    assert_seeds_pass(random_steered_night);
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod long_nights;
 mod nights;
 mod runner;
 mod scenario;
+mod steering;
 mod users;
 
 use std::time::Duration;
@@ -50,6 +51,7 @@ fn shared_lab(gpu_hosts: usize, gpus_per_host: u8, days: u32) -> Scenario {
         ambiguous_until: Duration::ZERO,
         command: &["./PROGRAM"],
         missing_keys: Vec::new(),
+        limit_changes: Vec::new(),
     }
 }
 

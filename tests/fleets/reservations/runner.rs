@@ -124,7 +124,8 @@ impl Lab {
         self.dispatch(user, Event::TimePassed);
         if self.user(user).dispatcher.has_limited_jobs() {
             let running = self.count_running_jobs(user);
-            self.dispatch(user, Event::Counted(running));
+            // A launch ends as soon as it is stopped.
+            self.dispatch(user, Event::Counted { running, stopping: BTreeSet::new() });
         }
         if let Some(turns) = self.register_jobs(user) {
             self.dispatch(user, Event::Turns(turns));

@@ -38,6 +38,15 @@ pub struct Scenario {
     pub command: &'static [&'static str],
     /// When a user's logins are refused.
     pub missing_keys: Vec<(u32, Range<Duration>)>,
+    pub limit_changes: Vec<LimitChange>,
+}
+
+/// `peermon limit`, for the unfinished jobs of one stream.
+#[derive(Clone, Copy)]
+pub struct LimitChange {
+    pub at: Duration,
+    pub stream_index: usize,
+    pub limit: Option<u32>,
 }
 
 impl Scenario {
@@ -78,6 +87,8 @@ pub enum Policy {
     NoCheckResults,
     /// The runner finds no running job.
     NoCounting,
+    /// The runner reads each job's limit only once.
+    NoLimitChanges,
 }
 
 /// Similar jobs of one user.
@@ -97,7 +108,7 @@ pub struct Stream {
     pub correction: Option<(Duration, Correction)>,
     /// `--retries`
     pub retries: u32,
-    /// `--max-running`. The jobs are named after their program.
+    /// `--max-running`, or in a submission the limit that has replaced it. The jobs are named after their program.
     pub max_running: Option<u32>,
     /// This many further jobs are submitted as earlier ones end, as GNU parallel does.
     pub fed_jobs: usize,

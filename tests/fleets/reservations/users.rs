@@ -1,12 +1,14 @@
-//! What follows the end of a job: retries, a feeder's next job, and users who correct their mistakes.
+//! What follows the end of a job: retries, a feeder's next job, and users who correct their mistakes or change limits.
 
 use peermon::model::job::{JobId, JobState};
 use peermon::scheduler::dispatch::evidence::Placement;
+use peermon::scheduler::dispatch::queue::Event;
 use peermon::scheduler::dispatch::retries;
 
 use super::job::Submission;
 use super::lab::{Lab, WorkloadEvent};
-use super::scenario::{Correction, Length};
+use super::runner::User;
+use super::scenario::{Correction, Length, LimitChange, Policy};
 
 impl Lab {
     pub fn feed(&mut self, job: &Submission) {
@@ -32,8 +34,30 @@ impl Lab {
     pub fn repeat(&mut self, user: u32, id: JobId, is_retry: bool) {
         let Some((job, placement)) = self.user(user).failed.remove(&id) else { return };
         let attempt = if is_retry { job.attempt + 1 } else { 1 };
-        let next = Submission::new(self, job.stream_index);
+        let mut next = Submission::new(self, job.stream_index);
+        if is_retry {
+            next.stream.max_running = job.stream.max_running;
+        }
         self.enqueue(Submission { attempt, previous_attempt: Some(placement), ..next });
+    }
+
+    /// Returns once the runner has applied the limit, as the command does.
+    pub fn change_limit(&mut self, LimitChange { stream_index, limit, .. }: LimitChange) {
+        let user = self.scenario.streams[stream_index].user;
+        let User { waiting, stalled, failed, .. } = self.users.entry(user).or_default();
+        let launched = self.jobs.values_mut().map(|job| &mut job.submission);
+        let jobs = waiting.values_mut().chain(stalled).chain(failed.values_mut().map(|(job, _)| job)).chain(launched);
+
+        let mut ids = Vec::new();
+        for job in jobs.filter(|job| job.stream_index == stream_index) {
+            job.stream.max_running = limit;
+            ids.push(job.request.id);
+        }
+
+        if self.scenario.policy != Policy::NoLimitChanges {
+            ids.into_iter().for_each(|id| self.tell_runner(user, Event::LimitChanged(id, limit)));
+            self.run_pass_if_due(user);
+        }
     }
 
     fn cancel(&mut self, job: &Submission) {

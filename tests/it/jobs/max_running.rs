@@ -11,30 +11,30 @@ use crate::command::Outcome;
 use crate::support::wait::{ensure, eventually};
 
 /// Adds `+TAG` to the file `events`, and `-TAG` once `finish.TAG` or `finish` exists.
-fn script(tag: &str) -> String {
+pub fn script(tag: &str) -> String {
     let wait = format!("timeout 100 sh -c 'until [ -e finish.{tag} -o -e finish ]; do sleep 0.1; done'");
     format!("echo +{tag} >>events; {wait}; echo -{tag} >>events; test ! -e fail")
 }
 
 /// Submits the [`script`], and returns the job's id.
 #[track_caller]
-fn submit(cluster: &Cluster, options: &str, tag: &str) -> String {
+pub fn submit(cluster: &Cluster, options: &str, tag: &str) -> String {
     let outcome = cluster.run(&format!("run --detach {options}"), &script(tag));
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
     outcome.stdout.trim().to_owned()
 }
 
-fn peermon(cluster: &Cluster, arguments: &str) -> Outcome {
+pub fn peermon(cluster: &Cluster, arguments: &str) -> Outcome {
     Caller::spawn(&mut cluster.hosts[0].job_command(arguments)).finish()
 }
 
-fn create(cluster: &Cluster, name: &str) {
+pub fn create(cluster: &Cluster, name: &str) {
     fs::write(cluster.directory.path().join(name), "").unwrap();
 }
 
 /// Waits until the file `events` has `count` lines, and returns them.
 #[track_caller]
-fn wait_for_events(cluster: &Cluster, count: usize) -> Vec<String> {
+pub fn wait_for_events(cluster: &Cluster, count: usize) -> Vec<String> {
     eventually(|| {
         let text = fs::read_to_string(cluster.directory.path().join("events")).unwrap_or_default();
         ensure(text.lines().count() >= count, &text).map(|()| text.lines().map(str::to_owned).collect())
@@ -42,7 +42,7 @@ fn wait_for_events(cluster: &Cluster, count: usize) -> Vec<String> {
 }
 
 #[track_caller]
-fn wait_until_held(cluster: &Cluster, id: &str, limit: u32) {
+pub fn wait_until_held(cluster: &Cluster, id: &str, limit: u32) {
     eventually(|| {
         let shown = peermon(cluster, &format!("jobs {id}")).stdout;
         let is_held = shown.contains("waiting") && shown.contains(&format!("held by --max-running {limit}"));
@@ -50,7 +50,7 @@ fn wait_until_held(cluster: &Cluster, id: &str, limit: u32) {
     });
 }
 
-fn most_running(events: &[String]) -> i32 {
+pub fn most_running(events: &[String]) -> i32 {
     let mut running = 0;
     let mut most = 0;
     for event in events {
@@ -58,6 +58,18 @@ fn most_running(events: &[String]) -> i32 {
         most = most.max(running);
     }
     most
+}
+
+pub fn runner_pid(cluster: &Cluster) -> Pid {
+    let queues = fs::read_dir(cluster.hosts[0].path(".local/state/peermon/jobs/queue")).unwrap();
+    let bytes = queues.flatten().find_map(|queue| fs::read(queue.path().join("runner")).ok()).unwrap();
+    Pid::from_raw(serde_json::from_slice::<Value>(&bytes).unwrap()["pid"].as_i64().unwrap() as i32)
+}
+
+pub fn kill_runner(cluster: &Cluster) {
+    let runner = runner_pid(cluster);
+    kill(runner, Signal::SIGKILL).unwrap();
+    wait_until_ended(&runner.to_string());
 }
 
 #[test]
@@ -127,11 +139,7 @@ fn limit_survives_the_runner_and_a_rerun() {
     let ids = ["a", "b", "c", "d"].map(|tag| submit(&cluster, "--name fit --max-running 2", tag));
     wait_for_events(&cluster, 2);
 
-    let queues = fs::read_dir(cluster.hosts[0].path(".local/state/peermon/jobs/queue")).unwrap();
-    let bytes = queues.flatten().find_map(|queue| fs::read(queue.path().join("runner")).ok()).unwrap();
-    let runner = serde_json::from_slice::<Value>(&bytes).unwrap()["pid"].as_i64().unwrap() as i32;
-    kill(Pid::from_raw(runner), Signal::SIGKILL).unwrap();
-    wait_until_ended(&runner.to_string());
+    kill_runner(&cluster);
 
     create(&cluster, "finish.a");
     peermon(&cluster, "jobs");

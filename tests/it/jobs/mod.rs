@@ -6,6 +6,7 @@ mod containers;
 mod detach;
 mod fixture;
 mod gpus;
+mod limit;
 mod listing;
 mod local;
 mod max_running;

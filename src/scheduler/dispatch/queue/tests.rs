@@ -37,7 +37,18 @@ fn job(number: u64) -> QueuedJob {
 }
 
 fn running(count: u32) -> Event {
-    Event::Counted([("fit".to_owned(), count), ("other".to_owned(), 9)].into())
+    counted(count, &[])
+}
+
+fn counted(count: u32, stopping: &[u64]) -> Event {
+    let running = [("fit".to_owned(), count), ("other".to_owned(), 9)].into();
+    Event::Counted { running, stopping: stopping.iter().copied().map(id).collect() }
+}
+
+fn change_limit(dispatcher: &mut Dispatcher, numbers: &[u64], limit: Option<u32>) {
+    for number in numbers {
+        assert_eq!(handle(dispatcher, 0, Event::LimitChanged(id(*number), limit)), []);
+    }
 }
 
 fn states(dispatcher: &Dispatcher) -> Vec<WaitState> {
@@ -118,6 +129,46 @@ fn limit_admits_oldest_jobs() {
 
     assert_eq!(handle(dispatcher, 0, running(2)), [(2, Decision::Stop(StopReason::Held))]);
     assert_eq!(states(dispatcher), [HELD; 3]);
+}
+
+#[test]
+fn changed_limit_holds_the_newest_jobs() {
+    let stopped = Decision::Stop(StopReason::Held);
+    let dispatcher = &mut sweep();
+    change_limit(dispatcher, &[1, 2, 3], Some(2));
+    assert_eq!(handle(dispatcher, 0, running(1)), [(2, stopped.clone())]);
+
+    change_limit(dispatcher, &[1, 2, 3], Some(0));
+    assert_eq!(handle(dispatcher, 0, running(0)), [(1, stopped)]);
+    assert_eq!(states(dispatcher), [WaitState::Held { limit: 0 }; 3]);
+    assert_eq!(handle(dispatcher, 0, turns(&[1, 2, 3])), []);
+
+    change_limit(dispatcher, &[1, 2, 3], None);
+    assert_eq!(handle(dispatcher, 0, turns(&[1, 2])), [(1, Decision::Launch), (2, Decision::Launch)]);
+}
+
+#[test]
+fn place_is_free_only_when_its_launch_has_ended() {
+    let dispatcher = &mut sweep();
+    change_limit(dispatcher, &[1, 2, 3], Some(2));
+    handle(dispatcher, 0, running(0));
+
+    change_limit(dispatcher, &[2], Some(0));
+    assert_eq!(handle(dispatcher, 0, running(0)), [(2, Decision::Stop(StopReason::Held))]);
+    handle(dispatcher, 0, counted(0, &[2]));
+    assert_eq!(handle(dispatcher, 0, turns(&[3])), []);
+
+    handle(dispatcher, 0, running(0));
+    assert_eq!(handle(dispatcher, 0, turns(&[3])), [(3, Decision::Launch)]);
+}
+
+#[test]
+fn wait_limit_ends_paused_job() {
+    let dispatcher = &mut Dispatcher::default();
+    handle(dispatcher, 0, Event::Submitted(QueuedJob { max_running: Some(0), ..job(1) }));
+
+    let timeout = FailReason::TimedOut { limit: WAIT_LIMIT, cause: None };
+    assert_eq!(handle(dispatcher, 100, Event::TimePassed), [(1, Decision::Fail(timeout))]);
 }
 
 #[test]

@@ -109,8 +109,24 @@ class Fault:
     user: str | None = None
 
 
+@dataclass
+class Limit:
+    """A user's `peermon limit`. It is in force from its return until the user begins the next."""
+
+    user: str
+    value: float
+    since: float = NEVER
+    until: float = NEVER
+    return_code: int | None = None
+
+
 def read(path):
     return path.read_text(errors="replace") if path.exists() else ""
+
+
+def own_name(entry: dict) -> str:
+    """The jobs of a sweep have names such as `fit job=ada07`."""
+    return (entry["name"] or "").rpartition("=")[2]
 
 
 class History:
@@ -118,6 +134,7 @@ class History:
         self.lab = lab
         self.jobs = {}
         self.faults = []
+        self.limits: list[Limit] = []
         self.still_queued = []
         self.hosts_not_free = []
         self.events = [line.split() for line in read(lab / "history").splitlines()]
@@ -127,7 +144,7 @@ class History:
         for user in {job.user for job in self.jobs.values()}:
             entries = {entry["id"]: entry for entry in json.loads(read(lab / f"{user}.json") or "{}").get("jobs", [])}
             for entry in entries.values():
-                job = self.jobs.get(entry["name"])
+                job = self.jobs.get(own_name(entry))
                 if job and job.is_detached and not entry.get("rerun_of"):
                     self.add_attempts(job, entry, entries)
         self.add_runs()
@@ -139,7 +156,7 @@ class History:
         job.start_record = json.loads(read(job.records / "start.json") or "{}")
         if retry := entries.get(entry.get("rerun_as")):
             number = job.attempt + 1
-            job.retry = replace(job, name=f"{entry['name']}#{number}", attempt=number, runs=[])
+            job.retry = replace(job, name=f"{own_name(entry)}#{number}", attempt=number, runs=[])
             self.add_attempts(job.retry, retry, entries)
 
     def add_event(self, time, event):
@@ -153,6 +170,14 @@ class History:
                 self.jobs[name].cancel_requested = True
             case ["cancel_returned", name, "0"]:
                 self.jobs[name].cancel_confirmed = time
+            case ["limit", user, value]:
+                for earlier in self.limits:
+                    if earlier.user == user:
+                        earlier.until = min(earlier.until, time)
+                self.limits.append(Limit(user, NEVER if value == "none" else int(value)))
+            case ["limit_returned", _, code]:
+                self.limits[-1].since = time
+                self.limits[-1].return_code = int(code)
             case ["kill", role, host, boot_id, pid, user, _]:
                 self.faults.append(Fault(role, host, time, time + 1, boot_id, int(pid), user))
             case ["stop", kind, host]:
@@ -220,6 +245,24 @@ def wrong_retries(history: History) -> Iterator[tuple[list[Job], str]]:
             yield [job], f"was retried although attempt {job.attempt} is {job.state}"
         elif any(later.start <= run.last for run in job.runs for later in job.retry.runs):
             yield [job, job.retry], "ran at the same time"
+
+
+def exceeded_limits(history: History) -> Iterator[tuple[list[Job], str]]:
+    """A job starts when its start is recorded, and runs until its last trace."""
+    started_jobs = [job for job in history.jobs.values() if job.runs and job.start_record]
+    starts = {job.name: (job.records / "start.json").stat().st_mtime for job in started_jobs}
+
+    for limit in history.limits:
+        if limit.return_code != 0:
+            yield [], f"{limit.user} could not change a limit"
+            continue
+
+        jobs = [job for job in started_jobs if job.user == limit.user]
+        for job in jobs:
+            start = starts[job.name]
+            running = [other for other in jobs if other is not job and starts[other.name] <= start <= other.runs[0].last]
+            if limit.since <= start < limit.until and len(running) >= limit.value:
+                yield [job], f"started although {len(running)} jobs were running, with a limit of {limit.value}"
 
 
 def shared_reservations(history):
@@ -389,6 +432,7 @@ def lost_variables(history: History) -> Iterator[tuple[list[Job], str]]:
 CHECKS = {
     "repeated": repeated_starts,
     "retries": wrong_retries,
+    "limit": exceeded_limits,
     "shared": shared_reservations,
     "leaked": leaked_reservations,
     "unfinished": unfinished_jobs,

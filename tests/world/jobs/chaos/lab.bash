@@ -136,7 +136,7 @@ at() {
     "${@:2}"
 }
 
-# submit_job NAME USER SECONDS STATUS OPTION...
+# submit_job NAME USER SECONDS STATUS OPTION...: with $SWEEP, the job is named as Hydra would name a run of that sweep.
 submit_job() {
     local output=$LAB_DIR/output/$1 program=/mnt/local/job
     [[ $* != *--mpi* ]] || program=/mnt/local/mpi_job
@@ -144,7 +144,8 @@ submit_job() {
     {
         local code=0
         export SUBMITTED_AS=$1
-        peermon_as "$2" run --name "$1" "${@:5}" -- $program "$1" "$3" "$4" >"$output.out" 2>"$output.err" || code=$?
+        peermon_as "$2" run --name "${SWEEP:+$SWEEP job=}$1" "${@:5}" -- $program "$1" "$3" "$4" \
+            >"$output.out" 2>"$output.err" || code=$?
         note returned "$1" $code
     } &
     commands+=($!)
@@ -161,6 +162,17 @@ cancel_job() {
     } &
     commands+=($!)
 }
+
+# limit_sweep USER LIMIT
+limit_sweep() {
+    local code=0
+    note limit "$1" "$2"
+    peermon_as "$1" limit "$SWEEP" "$2" &>>"$LAB_DIR/limits.log" || code=$?
+    note limit_returned "$1" $code
+}
+
+# resume_jobs USER: the command fails if the daemon is not back yet, but resumes the jobs nevertheless.
+resume_jobs() { peermon_as "$1" jobs &>/dev/null || :; }
 
 declare -A PROCESS_PATTERNS=(
     [daemon]='^[^ ]*peermon daemon' [sensor]='^/mnt/services/peermon sense --proc-root [^ ]*$' [reader]='^[^ ]* sense .*--read'

@@ -1,6 +1,6 @@
 //! Random faults on real daemons and sshds while three users run jobs, and then a check of the jobs' own traces.
 //!
-//! `schedule.py` or `mpi_schedule.py` turns a seed into steps, `lab.bash` performs them, and `check.py` judges the
+//! One of the `*schedule.py` files turns a seed into steps, `lab.bash` performs them, and `check.py` judges the
 //! history. A seed fixes the schedule but not the timing, so a failure may need several runs to recur.
 //! `PEERMON_SEEDS=A..B` selects the seeds.
 
@@ -19,6 +19,7 @@ fn run(script: &str) -> Option<String> {
         ("schedule.py", include_str!("schedule.py")),
         ("mpi_job.bash", include_str!("mpi_job.bash")),
         ("mpi_schedule.py", include_str!("mpi_schedule.py")),
+        ("limit_schedule.py", include_str!("limit_schedule.py")),
         ("name_server.py", include_str!("name_server.py")),
         ("check.py", include_str!("check.py")),
     ];
@@ -37,6 +38,11 @@ fn mpi_jobs_survive_random_faults() {
     if !skip::unless_installed(&["/usr/bin/mpirun.openmpi"]) {
         run_seeds("mpi_schedule.py");
     }
+}
+
+#[test]
+fn changing_limits_survive_random_faults() {
+    run_seeds("limit_schedule.py");
 }
 
 fn run_seeds(schedule: &str) {
@@ -84,6 +90,8 @@ fn checks_catch_planted_faults() {
         "untrue: cut_off is done",
         "continued: cut_off",
         "failed early: impatient",
+        "limit: unpaused started although",
+        "limit: cy could not change a limit",
         "refused: impossible",
         "environment: stripped ran without its variable",
         "environment: unwarned ran without its variable",

@@ -50,6 +50,15 @@ finish_job stripped 0 --export minimal
 submit_job unwarned ada 0 0 --export minimal
 wait $!
 
+note limit ada 0
+note limit_returned ada 0
+SWEEP=fit submit_job unpaused ada 0 0 --detach
+wait $!
+peermon_as ada wait fit
+note limit ada none
+note limit_returned ada 0
+SWEEP=fit limit_sweep cy 1
+
 start_job unasked --where 'name == "node3"'
 peermon_as bob cancel unasked 2>/dev/null
 start_job vanished --where 'name == "node3"'
