@@ -113,6 +113,8 @@ struct Entry {
     first_active_unix_seconds: Option<u64>,
     /// When one of the user's earlier jobs last started while this one waited.
     earlier_start_unix_seconds: Option<u64>,
+    /// Whether a limit has held the job, and no process has looked for a host for it since.
+    is_newly_released: bool,
     /// Whether the job has ever been reported as starting. It waits again if its login fails.
     has_tried_to_start: bool,
     /// The number of sleeping jobs that this one represents, so that target hosts can count them as waiting.
@@ -143,6 +145,7 @@ impl LocalQueue {
             let shape = job.shape;
             let key = user.register(time, client, job, submitted);
             if let Some(entry) = user.entries.get_mut(&key).filter(|entry| entry.request.shape != shape) {
+                entry.is_newly_released = entry.is_held();
                 entry.request.shape = shape;
                 entry.reason = None;
                 entry.is_avoiding_hosts = false;
@@ -169,6 +172,7 @@ impl LocalQueue {
             entry.reason = status.reason;
             entry.is_avoiding_hosts = status.is_avoiding_hosts;
             user.needs_rescheduling |= before != (entry.is_starting(), entry.is_avoiding_hosts);
+            user.needs_rescheduling |= std::mem::take(&mut entry.is_newly_released);
         }
         if status.reason == Some(WaitReason::Starting) {
             user.record_start(time, key);
@@ -325,6 +329,7 @@ impl UserQueue {
             position: QueuePosition { has_turn: false, ahead: 0 },
             first_active_unix_seconds: None,
             earlier_start_unix_seconds: None,
+            is_newly_released: false,
             has_tried_to_start: false,
             followers: 0,
         });
@@ -429,7 +434,10 @@ impl UserQueue {
     /// Gives turns to the oldest request of every group, then to the second oldest, and so on.
     ///
     /// A *group* is the requests of one shape. Those that avoid hosts form a separate group, so that they do not block
-    /// the rest. A request that is starting keeps its turn without using one up, and a stopped one gets none.
+    /// the rest. A request that is starting keeps its turn without using one up, and a stopped or held one gets none.
+    ///
+    /// The jobs that a limit has released get their turns one after another, each when the previous one has begun to
+    /// ask. If three began at once, any of them could win a free GPU.
     fn select_active_jobs(&mut self, time: ClockReadings, processes_to_wake: &mut BTreeSet<ProcessToken>) {
         if !std::mem::take(&mut self.needs_rescheduling) {
             return;
@@ -441,10 +449,12 @@ impl UserQueue {
         // For each request that could get a turn: its place in its group, its index, and the index of the group's
         // oldest request. With requests a1, a2 and b1 in groups a and b, sorting gives a1, b1, a2.
         let mut candidates = Vec::new();
+        let mut released_shapes = BTreeSet::new();
         for (index, entry) in self.entries.values().enumerate() {
-            if !entry.is_starting() && entry.processes.iter().any(is_running) {
+            if !entry.is_starting() && !entry.is_held() && entry.processes.iter().any(is_running) {
                 let (size, oldest) = groups.entry((entry.request.shape, entry.is_avoiding_hosts)).or_insert((0, index));
-                if *size < ACTIVE_JOBS_PER_GROUP_MAX {
+                let follows_released_job = entry.is_newly_released && !released_shapes.insert(entry.request.shape);
+                if *size < ACTIVE_JOBS_PER_GROUP_MAX && !follows_released_job {
                     candidates.push((*size, index, *oldest));
                 }
                 *size += 1;
@@ -482,8 +492,12 @@ impl UserQueue {
 
 impl Entry {
     fn listed_reason(&self) -> Option<WaitReason> {
-        let may_start = self.position.has_turn && self.request.shape != HELD_SHAPE;
+        let may_start = self.position.has_turn && !self.is_held();
         if may_start { self.reason } else { Some(WaitReason::EarlierJobs) }
+    }
+
+    fn is_held(&self) -> bool {
+        self.request.shape == HELD_SHAPE
     }
 
     fn is_starting(&self) -> bool {

@@ -208,6 +208,19 @@ fn other_claims_state_their_first_turn() {
 }
 
 #[test]
+fn released_jobs_get_their_turns_in_order() {
+    let mut queue = LocalQueue::default();
+    queue.enqueue(at(0), process(99), vec![job(1, HELD_SHAPE), job(2, HELD_SHAPE), job(3, 0)]).unwrap();
+    assert_eq!(queue.turns(at(0), process(99)), [JobId::from_random(3)]);
+
+    queue.enqueue(at(9), process(99), vec![job(1, 0), job(2, 0)]).unwrap();
+    assert_eq!(queue.turns(at(9), process(99)), [1, 3].map(JobId::from_random));
+
+    report_at(&mut queue, 9, &job(1, 0), 0, None);
+    assert_eq!(queue.turns(at(9), process(99)), [1, 2, 3].map(JobId::from_random));
+}
+
+#[test]
 fn runner_owns_the_order() {
     let mut queue = LocalQueue::default();
     let runner = process(99);
