@@ -18,7 +18,7 @@ use crate::cli::console::Console;
 use crate::cli::exit::Failure;
 use crate::jobs::control::{Action, Outcome, TargetJob};
 use crate::jobs::detached::SurveyReport;
-use crate::jobs::records::{EndRecord, JobProgress, JobRecord, StartRecord, StoredJob};
+use crate::jobs::records::{EndEvidence, EndRecord, JobProgress, JobRecord, StartRecord, StoredJob};
 use crate::model::HostName;
 use crate::model::job::{JobId, JobState};
 
@@ -83,10 +83,9 @@ fn confirm_stops(session: &JobSession, snapshot: &JobSnapshot, jobs: &[Job]) -> 
     report
 }
 
-/// Whether the job had one host, whose supervisor saw the command end. A lost job counts only if its usage was
-/// recorded, which shows that the supervisor wrote the end, as it does at a shutdown.
+/// Whether the job had one host, whose supervisor saw the command end.
 fn has_supervisor_seen_end(start: &StartRecord, end: &EndRecord) -> bool {
-    start.hosts.len() == 1 && (end.state != JobState::Lost || end.usage.is_some())
+    start.hosts.len() == 1 && end.evidence() == EndEvidence::Observed
 }
 
 /// Whether the job's only host has sent a list of jobs without its supervisor.

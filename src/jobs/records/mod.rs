@@ -15,6 +15,7 @@
 
 mod attempts;
 mod cancellation;
+mod end_evidence;
 mod format;
 mod last_use;
 mod limits;
@@ -29,6 +30,7 @@ mod unsaved;
 
 pub(crate) use attempts::Attempt;
 pub(crate) use cancellation::CancelRequest;
+pub(crate) use end_evidence::EndEvidence;
 pub(crate) use format::{
     EndRecord, JobProgress, JobRecord, RecordError, ResourceUsage, SshArgs, StartRecord, SubmissionDetails, rerun_id,
 };
