@@ -49,8 +49,10 @@ pub(super) fn limit_frameworks(command: &mut Command, limit_mib: u32, total_byte
     let mut variables: Vec<(OsString, OsString)> = vec![("PEERMON_GPU_FRACTION".into(), fraction.into())];
     for (name, value) in settings {
         // Apptainer's `--cleanenv` passes only the prefixed names on.
-        let names = [""].into_iter().chain(CONTAINER_VAR_PREFIXES).map(|prefix| format!("{prefix}{name}"));
-        variables.extend(names.map(|name| (name.into(), value.as_str().into())));
+        let container_names = CONTAINER_VAR_PREFIXES.iter().map(|prefix| format!("{prefix}{name}"));
+        let unset_names = container_names.filter(|name| users_value(command, name).is_none());
+        variables.extend(unset_names.map(|name| (name.into(), value.as_str().into())));
+        variables.push((name.into(), value.into()));
     }
     command.envs(own_variables::with_copies(variables));
 }

@@ -125,8 +125,12 @@ impl JobProcesses {
         let mut unmarked = Vec::new();
         for stat in lineage.take_while(|stat| stat.starttime >= self.leader.start_time) {
             let identity = ProcessIdentity::from_stat(&stat);
-            if identity == Some(self.leader) || has_env_entry(stat.pid, &self.reservation_env_entry) {
+            if has_env_entry(stat.pid, &self.reservation_env_entry) {
                 is_connected = true;
+                break;
+            }
+            if identity == Some(self.leader) {
+                is_connected |= !unmarked.last().is_some_and(|child| self.may_be_orphan_of_nested_job(*child));
                 break;
             }
             if has_env_variable(stat.pid, &[RESERVATION_VAR]) || is_background_process(stat.pid) {
@@ -141,7 +145,14 @@ impl JobProcesses {
         }
 
         // Another job's leader has no marker if it is a supervisor, or if it has set its title.
-        is_connected && (unmarked.is_empty() || !find_leaders().any(|leader| unmarked.contains(&leader)))
+        is_connected && (unmarked.is_empty() || !find_holders().any(|(_, leader)| unmarked.contains(&leader)))
+    }
+
+    /// A supervisor adopts the orphans of the jobs that were started below it, and their holders too. Any `child` that
+    /// is younger than such a job may therefore be that job's.
+    fn may_be_orphan_of_nested_job(&self, child: ProcessIdentity) -> bool {
+        let mut adopted_holders = find_holders().filter(|(holder, _)| holder.ppid == self.leader.pid.cast_signed());
+        adopted_holders.any(|(_, leader)| leader.start_time <= child.start_time)
     }
 
     /// The session's id is the leader's pid. Returns `None` if another process has that pid by now.
@@ -176,10 +187,10 @@ impl JobProcesses {
     }
 }
 
-/// The leaders of this user's jobs, as their holders and standbys know them.
-fn find_leaders() -> impl Iterator<Item = ProcessIdentity> {
+/// The holders and standbys of this user's jobs, each with its job's leader.
+fn find_holders() -> impl Iterator<Item = (Stat, ProcessIdentity)> {
     let holders = running_processes().filter(|stat| stat.comm.starts_with("peermon-"));
-    holders.filter_map(|stat| holder::read_leader(stat.pid))
+    holders.filter_map(|stat| holder::read_leader(stat.pid).map(|leader| (stat, leader)))
 }
 
 fn is_own_process(pid: i32) -> bool {

@@ -84,6 +84,11 @@ fn descendants_count_whatever_their_title() {
 }
 
 #[test]
+fn orphan_of_a_nested_job_is_not_adopted() {
+    run("start_gpu_lab nvml 1; orphan_of_a_nested_job_is_not_adopted");
+}
+
+#[test]
 fn nothing_is_killed_on_a_guess() {
     run("start_gpu_lab nvml 2; nothing_is_killed_on_a_guess");
 }

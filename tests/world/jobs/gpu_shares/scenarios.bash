@@ -151,6 +151,8 @@ frameworks_are_capped() {
         "CUPY_GPU_MEMORY_LIMIT=5% PEERMON_GPU_FRACTION=0.1000 ${own[*]}"
 
     same "$(ada run --gpu share:9G -- printenv APPTAINERENV_XLA_PYTHON_CLIENT_MEM_FRACTION)" 0.1000
+    local for_containers=APPTAINERENV_CUPY_GPU_MEMORY_LIMIT
+    same "$(ada run --gpu share:9G --env $for_containers=5% -- printenv $for_containers)" 5%
 
     # Neither a whole GPU nor a job that a share submits gets these limits.
     omits FRACTION ada run --gpu 1 -- env
@@ -160,12 +162,12 @@ frameworks_are_capped() {
 }
 
 cap_joins_pytorch_options() {
-    local own=expandable_segments:True
+    local advice=expandable_segments:True
     options() { ada run --gpu share:9G --env "PYTORCH_ALLOC_CONF=$1" -- "${@:2}" printenv PYTORCH_ALLOC_CONF; }
-    same "$(options $own)" $own,per_process_memory_fraction:0.1000
+    same "$(options $advice)" $advice,per_process_memory_fraction:0.1000
     same "$(options per_process_memory_fraction:0.05)" per_process_memory_fraction:0.05
-    same "$(options $own peermon run -p 1 --)" $own
-    same "$(options $own peermon run -p 1 --gpu share:17G --)" $own,per_process_memory_fraction:0.2000
+    same "$(options $advice peermon run -p 1 --)" $advice
+    same "$(options $advice peermon run -p 1 --gpu share:17G --)" $advice,per_process_memory_fraction:0.2000
 }
 
 job_that_exceeds_its_share_is_killed() {
@@ -262,6 +264,12 @@ descendants_count_whatever_their_title() {
     local program='exec env -i DURATION=7 "$0/allocate" 9000 0'
     ada run --gpu share:2G -- peermon run -p 3 --gpu share:9G -- sh -c "$program" "$PWD"
     ada run --gpu share:2G -- sh -c 'smarterSSH -p 3 --gpu share:9G -- "$0"; exit' "${program/\$0/$PWD}"
+}
+
+orphan_of_a_nested_job_is_not_adopted() {
+    local program='setsid env -i DURATION=8 sh -c "./allocate 9000 0 && touch survived" >/dev/null 2>&1 &'
+    ada run --gpu share:2G -- sh -c 'peermon run -p 3 --gpu share:9G -- sh -c "$0"; sleep 10' "$program"
+    eventually test -e survived
 }
 
 nothing_is_killed_on_a_guess() {
