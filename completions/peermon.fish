@@ -385,6 +385,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand run" -l socket -d 'Conne
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G, a100:2 or share:8G' -r -f -a "(__peermon_output query --words gpu)"
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s t -l terminal -d 'Allocate a terminal; without COMMAND, run your shell'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l detach -d 'Print the job\'s id and return; the job survives logout'
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l first -d 'Go before your other jobs that wait on this host'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l mpi -d 'Start COMMAND only on the first host, and give its mpirun one slot for each reserved GPU or CPU of every host'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l no-wait -d 'Fail if no host is available now'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s v -l verbose -d 'Show the candidate hosts and the one chosen'
@@ -456,6 +457,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand rerun" -s p -l port -d '
 complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l failed -d 'Select only jobs that failed, timed out or were lost, and have not been rerun'
 complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l force -d 'Also rerun lost jobs that may still be running'
+complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l first -d 'Put the jobs before your other waiting jobs'
 complete -c peermon -n "__fish_peermon_using_subcommand rerun" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand rerun" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -s n -l num -d 'Keep one worker on each of N hosts' -r -f

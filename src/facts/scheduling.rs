@@ -12,8 +12,12 @@ use crate::model::{HostView, OptionalFacts};
 const POLICY_FACT_NUMBER: u32 = 36;
 const QUEUE_STATE_FACT_NUMBER: u32 = 37;
 
-/// The first number of the policy. 3.1.0 states 1, and knows no GPU shares.
-const SCHEDULER_PROTOCOL_VERSION: u32 = 2;
+/// The first number of the policy. 3.1.0 states 1, and 4.0.0 states 2.
+const SCHEDULER_PROTOCOL_VERSION: u32 = 3;
+
+/// The versions that have added GPU shares, and `run --first`.
+const GPU_SHARES_VERSION: u32 = 2;
+const FIRST_JOBS_VERSION: u32 = 3;
 
 /// Any change of the policy is broadcast at once.
 pub(super) const POLICY_FACT: Fact = Fact::optional(
@@ -67,8 +71,13 @@ impl SchedulingPolicy {
     /// Whether `host` can read a claim for a GPU share. Any other host must be asked for a whole GPU.
     #[must_use]
     pub fn grants_shares(host: &HostView) -> bool {
-        let numbers = host.further.get(POLICY_FACT_NUMBER).and_then(read_numbers);
-        numbers.is_some_and(|[version]| version >= SCHEDULER_PROTOCOL_VERSION)
+        protocol_version(host) >= Some(GPU_SHARES_VERSION)
+    }
+
+    /// Whether the queue of `host` knows `run --first`. An older daemon would ignore the option.
+    #[must_use]
+    pub fn orders_first_jobs(host: &HostView) -> bool {
+        protocol_version(host) >= Some(FIRST_JOBS_VERSION)
     }
 
     /// Adds the policy to this host's facts.
@@ -80,6 +89,11 @@ impl SchedulingPolicy {
         ];
         facts.metadata_facts.put(POLICY_FACT_NUMBER, &write_numbers(&numbers));
     }
+}
+
+fn protocol_version(host: &HostView) -> Option<u32> {
+    let [version] = read_numbers(host.further.get(POLICY_FACT_NUMBER)?)?;
+    Some(version)
 }
 
 /// The reservations and the queue of one host.
@@ -188,7 +202,7 @@ mod tests {
         let mut facts = HostFacts::default();
         assert_eq!(SchedulingPolicy::from_facts(&facts.metadata_facts), None);
         SchedulingPolicy::default().add_to_facts(&mut facts);
-        assert_eq!(facts.metadata_facts.get(POLICY_FACT_NUMBER), Some(&[2][..]));
+        assert_eq!(facts.metadata_facts.get(POLICY_FACT_NUMBER), Some(&[3][..]));
         assert_eq!(SchedulingPolicy::from_facts(&facts.metadata_facts), Some(SchedulingPolicy::default()));
     }
 

@@ -189,8 +189,8 @@ impl JobState {
     }
 }
 
-/// The [shape](JobRequest::shape) under which the jobs that `--max-running` holds are registered. It keeps them from taking
-/// the turns of jobs that can start, and tells the daemon why they wait.
+/// The [shape](JobRequest::shape) under which the jobs that a limit holds are registered. They keep their places, but get
+/// no turns.
 pub const HELD_SHAPE: u64 = u64::MAX - 1;
 
 /// What a job asks for.
@@ -212,6 +212,9 @@ pub struct JobRequest {
     pub age_seconds: u32,
     /// A stable hash of everything that decides which hosts can serve the job.
     pub shape: u64,
+    /// `--first`
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_first: bool,
 }
 
 /// Why a job has not started.

@@ -184,7 +184,7 @@ fn read_label(reader: &mut Reader<'_>) -> Result<String, CborError> {
 }
 
 fn write_job_request(out: &mut Writer, job: &JobRequest) {
-    out.array_with_added_number(JOB_REQUEST_FIELD_COUNT, job.resources.gpu_share_mib, |out| {
+    out.array_with_added_numbers(JOB_REQUEST_FIELD_COUNT, &[job.resources.gpu_share_mib, job.is_first.into()], |out| {
         out.uint(job.id.as_u64());
         out.text(&job.label);
         write_resources(out, job.resources);
@@ -197,19 +197,23 @@ fn write_job_request(out: &mut Writer, job: &JobRequest) {
 }
 
 fn read_job_request(reader: &mut Reader<'_>) -> Result<JobRequest, CborError> {
-    let (mut job, gpu_share_mib) = reader.read_array_with_added_number(JOB_REQUEST_FIELD_COUNT, |reader| {
-        Ok(JobRequest {
-            id: claim::read_job_id(reader)?,
-            label: read_label(reader)?,
-            resources: read_resources(reader)?,
-            min_free_memory_mib: reader.uint()?,
-            hosts: reader.uint()?,
-            time_limit_seconds: reader.optional_uint()?,
-            age_seconds: reader.uint()?,
-            shape: reader.uint()?,
-        })
-    })?;
+    let count = reader.array_header()?;
+    let (mut job, [gpu_share_mib, first]) =
+        reader.read_elements_and_added_numbers(count, JOB_REQUEST_FIELD_COUNT, |reader| {
+            Ok(JobRequest {
+                id: claim::read_job_id(reader)?,
+                label: read_label(reader)?,
+                resources: read_resources(reader)?,
+                min_free_memory_mib: reader.uint()?,
+                hosts: reader.uint()?,
+                time_limit_seconds: reader.optional_uint()?,
+                age_seconds: reader.uint()?,
+                shape: reader.uint()?,
+                is_first: false,
+            })
+        })?;
     job.resources.gpu_share_mib = gpu_share_mib;
+    job.is_first = first != 0;
     Ok(job)
 }
 

@@ -177,6 +177,7 @@ impl DemoJob {
             age_seconds: self.age_seconds,
             // Jobs of one user and shape queue behind each other. Here the first host stands for the shape.
             shape: *host as u64,
+            is_first: false,
         }
     }
 }

@@ -35,6 +35,9 @@ pub struct RerunArgs {
     /// Choose the version of a shell script that has changed since the submission
     #[arg(long, value_name = "VERSION")]
     pub script: Option<ScriptVersion>,
+    /// Put the jobs before your other waiting jobs
+    #[arg(long)]
+    pub first: bool,
     /// Replace the time limit, such as 12h
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = checked(str::parse::<TimeLimit>))]
     pub time: Option<String>,

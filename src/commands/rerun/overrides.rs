@@ -15,6 +15,8 @@ const FIRST_OPTION_INDEX: usize = 2;
 pub(super) struct Overrides {
     /// Each option and its value.
     options: Vec<(&'static str, String)>,
+    /// A rerun does not inherit `--first`.
+    is_first: bool,
     /// The variables that carry the values of `--env`: `--env A=1` is passed on as `--env A` and `PEERMON_JOB_ENV_A=1`.
     pub variables: Vec<(String, OsString)>,
 }
@@ -34,7 +36,7 @@ impl Overrides {
         options.extend(args.env.iter().map(|variable| ("--env", variable.name().to_owned())));
 
         let variables = args.env.iter().map(|variable| Ok((variable.carrier_name(), variable.value()?)));
-        Ok(Self { options, variables: variables.collect::<Result<_, Failure>>()? })
+        Ok(Self { options, is_first: args.first, variables: variables.collect::<Result<_, Failure>>()? })
     }
 
     /// Replaces options in a command line from which the job's command has been removed. `--env` only adds.
@@ -42,7 +44,14 @@ impl Overrides {
         let mut words = arguments.split_off(FIRST_OPTION_INDEX.min(arguments.len())).into_iter();
         // The new options go first, because a final `--wait` would take what follows as its value.
         arguments.extend(self.options.iter().flat_map(|(name, value)| [(*name).into(), value.into()]));
+        if self.is_first {
+            arguments.push("--first".into());
+        }
+
         while let Some(word) = words.next() {
+            if word == "--first" {
+                continue;
+            }
             let text = word.to_string_lossy();
             let name = text.split('=').next().unwrap_or_default();
             if name == "--env" || self.options.iter().all(|(option, _)| *option != name) {
@@ -103,10 +112,13 @@ mod tests {
     #[test]
     fn options_are_replaced_and_variables_added() {
         let options = [("--time", "2h"), ("--gpu", "2"), ("--exclude", "c"), ("--env", "B")];
-        let overrides =
-            Overrides { options: options.map(|(name, value)| (name, value.to_owned())).into(), variables: Vec::new() };
+        let overrides = Overrides {
+            options: options.map(|(name, value)| (name, value.to_owned())).into(),
+            is_first: false,
+            variables: Vec::new(),
+        };
         let original =
-            "peermon run --time=1h --gpu 1 --gpu-uuid --exclude a --env A --exclude=b --name=--time --wait --";
+            "peermon run --first --time=1h --gpu 1 --gpu-uuid --exclude a --env A --exclude=b --name=--time --wait --";
         let mut arguments: Vec<OsString> = original.split(' ').map(Into::into).collect();
         overrides.apply(&mut arguments);
         assert_eq!(

@@ -58,6 +58,9 @@ pub struct RunArgs {
     /// Start a detached job only while fewer than N with its --name are running
     #[arg(long, value_name = "N", requires_all = ["detach", "name"], allow_hyphen_values = true)]
     pub max_running: Option<Count>,
+    /// Go before your other jobs that wait on this host
+    #[arg(long)]
+    pub first: bool,
     /// Forward a local port to the job's host, as ssh -L does; may be repeated
     #[arg(short = 'L', value_name = "PORT:HOST:HOSTPORT")]
     pub forwards: Vec<OsString>,

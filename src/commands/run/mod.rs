@@ -54,6 +54,7 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     reject_time_as_command(args)?;
     slurm::mpirun::reject_copies(args)?;
     let (mut plan, mut launcher) = prepare_run(args, console)?;
+    queue_options::check_first(args, &launcher)?;
     ssh_checks::check_options(launcher.login(), &args.forwards).map_err(slurm::add_hint)?;
     // Occupy the local ports of `-L`, so that no other program takes them while the job waits.
     plan.held_ports = ssh_checks::bind_forwarded_ports(&args.forwards)?.into();
@@ -161,6 +162,7 @@ pub(super) fn resubmit() -> io::Result<()> {
     let result = parse_saved_arguments(&original.arguments).and_then(|args| {
         slurm::mpirun::reject_copies(&args)?;
         let (mut plan, launcher) = prepare_run(&args, &console)?;
+        queue_options::check_first(&args, &launcher)?;
         let original_id = original.apply_to_rerun(&mut plan);
         // A saved script was checked when it was submitted.
         if !original.has_script_text()

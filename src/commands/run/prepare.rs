@@ -65,6 +65,7 @@ pub(crate) fn prepare_run<'a>(args: &RunArgs, console: &'a Console) -> Result<(J
     };
     let (mut plan, launcher) = prepare_job(&args.job, args.lost_after, launch_mode, work, console)?;
 
+    plan.request.is_first = args.first;
     plan.spec.nice = args.nice;
     // A job that may wait, and is detached or has no terminal input, probably belongs to a *sweep* of similar jobs. It
     // avoids hosts on which the user's jobs keep failing.
@@ -249,6 +250,7 @@ fn build_request(args: &JobArgs, launch_mode: JobLaunchMode, query: &HostQuery) 
         time_limit_seconds: None,
         age_seconds: 0,
         shape: request_constraints_hash(query, resources, hosts),
+        is_first: false,
     }
 }
 

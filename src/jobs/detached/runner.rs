@@ -666,7 +666,7 @@ impl Runner {
         let mut runnable_jobs = BTreeSet::new();
         for (daemon, registration) in &mut self.registrations {
             let mut jobs: Vec<&WaitingJob> = self.jobs.values().filter(|job| job.daemon == *daemon).collect();
-            jobs.sort_by_key(|job| job.submitted);
+            jobs.sort_by_key(|job| (!job.request.is_first, job.submitted));
             let shapes: Vec<(JobId, u64)> =
                 jobs.iter().map(|job| (job.request.id, self.dispatcher.shape(job.request.id))).collect();
             let request = |id| request_with_current_age(&self.jobs[&id].request, self.jobs[&id].submitted);
@@ -683,6 +683,7 @@ fn to_queued_job(submission: &Submission, max_running: Option<u32>) -> QueuedJob
         group: submission.group(),
         submitted_at: clock::now().before(age(submission.submitted)),
         sequence: submission.submitted.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as u64,
+        is_first: submission.request.is_first,
         name: submission.request.label.clone(),
         max_running,
         wait_limit: submission.wait_limit,

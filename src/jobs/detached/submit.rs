@@ -189,6 +189,7 @@ fn build_record(plan: &JobPlan, ssh: &SshOptions, submit_options: &SubmitOptions
             rerun_of: *rerun_of,
             attempt: attempt.clone(),
             max_running: *max_running,
+            is_first: request.is_first,
             directory: to_text(&plan.spec.directory),
             options: options.filter(|word| *word != "--" && *word != "--detach").map(to_text).collect(),
         }),
@@ -243,7 +244,7 @@ fn needs_new_runner(pid: i32, submission: &Submission, may_start_locally: bool) 
     // The runner of an earlier release may not know the job's options.
     let is_other_release = runs_other_executable(pid);
     let is_gpu_share = submission.record.resources.gpu_share_mib > 0;
-    if is_other_release && (is_gpu_share || submission.record.queue_option().is_some()) {
+    if is_other_release && (is_gpu_share || submission.request.is_first || submission.record.queue_option().is_some()) {
         return true;
     }
     if !may_start_locally {

@@ -25,6 +25,7 @@ use crate::os::process::{privileges, processes};
 /// Time for an ended job to leave the daemon's list.
 const JOB_RELEASE_GRACE_SECONDS: u64 = 5;
 
+#[derive(Clone)]
 pub(crate) struct Job {
     /// The row to show. Its `pids` are empty unless the daemon lists the job.
     pub summary: JobSummary,
@@ -153,6 +154,7 @@ pub(crate) fn survey(session: &JobSession, snapshot: &JobSnapshot, may_prompt: b
 
     let mut jobs: Vec<Job> = jobs.into_values().collect();
     sort_for_display(&mut jobs, &positions);
+    move_up_first_jobs(&mut jobs);
     jobs
 }
 
@@ -167,6 +169,22 @@ fn sort_for_display(jobs: &mut [Job], positions: &BTreeMap<JobId, usize>) {
         let ended_at = job.end().map_or(u64::MAX, |end| end.at);
         (state_rank.unwrap_or(usize::MAX), position.unwrap_or(usize::MAX), Reverse(ended_at), submitted_at)
     });
+}
+
+/// The daemon lists each user's jobs by age. Those with `--first` move up within the rows of this user's waiting jobs.
+fn move_up_first_jobs(jobs: &mut [Job]) {
+    let is_first = |job: &Job| job.stored.as_ref().is_some_and(|stored| stored.record.is_first());
+    if !jobs.iter().any(is_first) {
+        return;
+    }
+
+    let is_own_waiting_job = |job: &Job| job.summary.is_own && job.summary.state == JobState::Waiting;
+    let mut own_jobs: Vec<&mut Job> = jobs.iter_mut().filter(|job| is_own_waiting_job(job)).collect();
+    let mut ordered_jobs: Vec<Job> = own_jobs.iter().map(|job| Job::clone(job)).collect();
+    ordered_jobs.sort_by_key(|job| !is_first(job));
+    for (row, job) in own_jobs.iter_mut().zip(ordered_jobs) {
+        **row = job;
+    }
 }
 
 /// Asks hosts whether started jobs have ended. `Ok(None)` means that the job is running.

@@ -53,6 +53,10 @@ impl JobRecord {
         self.submission.as_ref()?.max_running
     }
 
+    pub fn is_first(&self) -> bool {
+        self.submission.as_ref().is_some_and(|details| details.is_first)
+    }
+
     /// The option that only the queue can apply, if the job has one. Such a job cannot start in any other way.
     pub fn queue_option(&self) -> Option<&'static str> {
         if self.has_retries_left() { Some("--retries") } else { self.max_running().map(|_| "--max-running") }
@@ -82,6 +86,9 @@ pub(crate) struct SubmissionDetails {
     /// The value of `--max-running`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_running: Option<u32>,
+    /// `--first`
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_first: bool,
     /// For display only.
     pub directory: String,
     /// The options of `run`, without the values of `--env`. For display only.

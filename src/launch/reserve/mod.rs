@@ -176,6 +176,7 @@ impl ReservationRequester {
             time_limit_seconds: None,
             age_seconds: 0,
             shape: 0,
+            is_first: false,
         };
         Self::for_job(job, gpus.cloned(), wait_limit, purpose)
     }

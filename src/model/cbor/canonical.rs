@@ -79,11 +79,15 @@ impl Writer {
 
     /// Writes an array of the `count` items that `write` adds, followed by `number` unless that is zero.
     pub fn array_with_added_number(&mut self, count: usize, number: u32, write: impl FnOnce(&mut Self)) {
-        self.array_header(count + usize::from(number != 0));
+        self.array_with_added_numbers(count, &[number], write);
+    }
+
+    /// The same with several numbers, of which trailing zeros are omitted.
+    pub fn array_with_added_numbers(&mut self, count: usize, numbers: &[u32], write: impl FnOnce(&mut Self)) {
+        let added_count = numbers.iter().rposition(|number| *number != 0).map_or(0, |index| index + 1);
+        self.array_header(count + added_count);
         write(self);
-        if number != 0 {
-            self.uint(number);
-        }
+        numbers[..added_count].iter().for_each(|number| self.uint(*number));
     }
 
     pub fn bytes(&mut self, bytes: &[u8]) {

@@ -50,6 +50,8 @@ pub struct QueuedJob {
     pub submitted_at: Timestamp,
     /// Grows with each submission. `submitted_at` is too inexact to order the jobs of one loop.
     pub sequence: u64,
+    /// `--first`
+    pub is_first: bool,
     pub name: String,
     /// `--max-running`, or the limit that has replaced it.
     pub max_running: Option<u32>,
@@ -303,13 +305,13 @@ impl Dispatcher {
         }
     }
 
-    /// The jobs that `--max-running` holds, with their limits. Places go to the oldest jobs, but a job keeps its place
-    /// once it has one, because it may be starting right now.
+    /// The jobs that a limit holds, with their limits. Places go to the jobs with `--first`, and then to the oldest. A
+    /// job keeps its place against older ones once it has one, because it may be starting right now.
     fn find_held(&self, running: &RunningCounts) -> BTreeMap<JobId, u32> {
         let mut jobs: Vec<&QueuedJob> = self.jobs.values().map(|job| &job.queued).collect();
         jobs.sort_by_cached_key(|job| {
             let has_place = job.max_running.is_some() && !self.is_held(job.id);
-            (!has_place, job.sequence)
+            (!job.is_first, !has_place, job.sequence)
         });
         limits::find_held(running, jobs.into_iter())
     }
@@ -427,10 +429,11 @@ impl Dispatcher {
     fn assign_launches(&mut self, now: Timestamp, turns: &BTreeSet<JobId>) {
         let mut jobs: Vec<&WaitingJob> = turns.union(&self.launches).filter_map(|id| self.jobs.get(id)).collect();
         jobs.retain(|job| self.is_admitted(job.queued.id));
-        jobs.sort_by_key(|job| job.queued.sequence);
+        jobs.sort_by_key(|job| (!job.queued.is_first, job.queued.sequence));
         let to_candidate = |job: &WaitingJob| LaunchCandidate {
             id: job.queued.id,
             shape: job.queued.shape,
+            is_first: job.queued.is_first,
             has_process: self.launches.contains(&job.queued.id),
             last_launch_time: job.last_launch_time,
         };

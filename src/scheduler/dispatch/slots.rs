@@ -21,6 +21,8 @@ pub(super) struct LaunchCandidate {
     pub id: JobId,
     /// Equal for jobs that the same hosts can serve.
     pub shape: u64,
+    /// `--first`
+    pub is_first: bool,
     pub has_process: bool,
     /// When its latest process was started.
     pub last_launch_time: Option<Timestamp>,
@@ -37,16 +39,16 @@ struct LaunchOrder {
     id: JobId,
 }
 
-/// Returns the jobs that should have a process. `candidates` are in the order of submission.
+/// Returns the jobs that should have a process. `candidates` are in the order of the queue.
 pub(super) fn choose(candidates: &[LaunchCandidate], now: Timestamp) -> Vec<JobId> {
     // Put the first job of each shape before the second of any: `a1, a2, b1` becomes `a1, b1, a2`. The first four in
-    // this order count as the oldest.
+    // this order count as the oldest. Jobs with `--first` precede all others.
     let mut counts = BTreeMap::<u64, usize>::new();
     let mut ranked_candidates: Vec<(usize, &LaunchCandidate)> = candidates
         .iter()
         .map(|job| (*counts.entry(job.shape).and_modify(|count| *count += 1).or_default(), job))
         .collect();
-    ranked_candidates.sort_by_key(|(rank, _)| *rank);
+    ranked_candidates.sort_by_key(|(rank, job)| (!job.is_first, *rank));
     let mut sort_keys: Vec<_> = ranked_candidates
         .into_iter()
         .enumerate()
@@ -54,8 +56,9 @@ pub(super) fn choose(candidates: &[LaunchCandidate], now: Timestamp) -> Vec<JobI
             let is_among_oldest = position < LAUNCH_PROCESSES_MAX / 2;
             let is_within_time_slice = job.last_launch_time.is_some_and(|start| now.since(start) < TIME_SLICE);
             let keeps_process = job.has_process && (is_among_oldest || is_within_time_slice);
+            let takes_process = job.is_first && is_among_oldest;
             LaunchOrder {
-                needs_free_process: !keeps_process,
+                needs_free_process: !keeps_process && !takes_process,
                 is_outside_oldest: !is_among_oldest,
                 has_process: job.has_process,
                 last_launch_time: job.last_launch_time,
@@ -76,6 +79,7 @@ mod tests {
         let job = |(id, shape)| LaunchCandidate {
             id: JobId::from_random(id),
             shape,
+            is_first: false,
             has_process: false,
             last_launch_time: None,
         };
@@ -102,6 +106,14 @@ mod tests {
         assert_eq!(apply(&mut jobs, 14), [0, 1, 2, 3, 4, 5, 6, 7]);
         assert_eq!(apply(&mut jobs, 15), [0, 1, 2, 3, 8, 9, 10, 11]);
         assert_eq!(apply(&mut jobs, 30), [0, 1, 2, 3, 4, 5, 12, 13]);
+    }
+
+    #[test]
+    fn first_job_gets_a_process_at_once() {
+        let mut jobs = jobs(0..9);
+        apply(&mut jobs[1..], 0);
+        jobs[0].is_first = true;
+        assert_eq!(apply(&mut jobs, 1), [0, 1, 2, 3, 4, 5, 6, 7]);
     }
 
     #[test]

@@ -4,12 +4,14 @@
 //! of each shape have their *turn*, which lets them ask the target hosts for a reservation. The others sleep until they
 //! are woken, so the length of the queue does not affect the traffic or the targets.
 
+mod order;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use self::order::{EarlierStarts, Place, Rank};
 use crate::model::job::{
     ClaimDetails, ClaimIntent, HELD_SHAPE, JobId, JobRequest, WAITING_JOBS_PER_USER_MAX, WaitReason,
 };
@@ -85,9 +87,8 @@ pub struct LocalQueue {
 #[derive(Clone, Debug, Default)]
 struct UserQueue {
     name: String,
-    /// In order of submission, with the interactive jobs first.
-    entries: BTreeMap<(SubmissionKey, JobId), Entry>,
-    submission_times: BTreeMap<JobId, SubmissionKey>,
+    entries: BTreeMap<(Place, JobId), Entry>,
+    places: BTreeMap<JobId, Place>,
     processes: BTreeMap<ProcessToken, Process>,
     last_checked_process: Option<ProcessToken>,
     needs_rescheduling: bool,
@@ -111,8 +112,7 @@ struct Entry {
     is_avoiding_hosts: bool,
     position: QueuePosition,
     first_active_unix_seconds: Option<u64>,
-    /// When one of the user's earlier jobs last started while this one waited.
-    earlier_start_unix_seconds: Option<u64>,
+    earlier_starts: EarlierStarts,
     /// Whether a limit has held the job, and no process has looked for a host for it since.
     is_newly_released: bool,
     /// Whether the job has ever been reported as starting. It waits again if its login fails.
@@ -140,7 +140,7 @@ impl LocalQueue {
             );
 
             let user = self.users.entry(client.uid).or_default();
-            user.move_if_new_to_client(client.token, job.id, submitted);
+            user.move_if_new_to_client(client.token, job.id, Place::new(time, &job, submitted));
 
             let shape = job.shape;
             let key = user.register(time, client, job, submitted);
@@ -217,12 +217,13 @@ impl LocalQueue {
         intent: ClaimIntent,
     ) -> ClaimDetails {
         let queued = self.users.get(&uid).and_then(|queue| {
-            let submitted = *queue.submission_times.get(&job.id)?;
-            Some((submitted, queue.entries.get(&(submitted, job.id))?))
+            let place = *queue.places.get(&job.id)?;
+            let entry = queue.entries.get(&(place, job.id))?;
+            Some((queue.seniority(place, entry), entry))
         });
         let first_turn = queued.and_then(|(_, entry)| entry.first_active_unix_seconds);
         let first_turn_unix_seconds = first_turn.unwrap_or(time.unix_micros / MICROS_PER_SECOND);
-        let key = queued.map_or(SubmissionKey(time.unix_micros), |(submitted, _)| submitted);
+        let key = queued.map_or(SubmissionKey(time.unix_micros), |(seniority, _)| seniority.submitted);
         let submission = key.submission(first_turn_unix_seconds);
 
         let order = if submission.is_interactive {
@@ -230,8 +231,8 @@ impl LocalQueue {
         } else if job.hosts > 1 {
             ClaimOrder::MultiHost { first_turn_unix_seconds }
         } else {
-            let earlier_start = queued.and_then(|(_, entry)| entry.earlier_start_unix_seconds);
-            let date_unix_seconds = earlier_start.unwrap_or(submission.unix_micros / MICROS_PER_SECOND);
+            let date = queued.map(|(seniority, _)| seniority.date_unix_seconds);
+            let date_unix_seconds = date.unwrap_or(time.unix_micros / MICROS_PER_SECOND);
             ClaimOrder::SingleHost { date_unix_seconds }
         };
 
@@ -275,13 +276,14 @@ impl LocalQueue {
         std::mem::take(&mut self.processes_to_wake)
     }
 
-    /// All jobs, by user and then oldest first. Ages are inexact by up to a second, so none is allowed to exceed that
-    /// of the job before it.
+    /// All jobs, by user and then in order. Ages are inexact by up to a second, so none is allowed to exceed that of
+    /// the job before it, unless that job has overtaken it.
     pub fn waiting_jobs(&self, now: Timestamp) -> impl Iterator<Item = WaitingJob<'_>> {
         self.users.values().flat_map(move |user| {
-            let mut age = Duration::MAX;
-            user.entries.values().map(move |entry| {
-                age = age.min(now.since(entry.submitted_at));
+            let mut ages = BTreeMap::<Rank, Duration>::new();
+            user.entries.iter().map(move |((place, _), entry)| {
+                let age = ages.entry(place.rank).or_insert(Duration::MAX);
+                *age = now.since(entry.submitted_at).min(*age);
                 WaitingJob {
                     user: &user.name,
                     request: &entry.request,
@@ -301,7 +303,7 @@ impl LocalQueue {
 
     fn check_user_job_limit(&self, uid: u32, jobs: &[JobRequest]) -> Result<(), QueueFull> {
         let Some(user) = self.users.get(&uid) else { return Ok(()) };
-        let new_job_count = jobs.iter().filter(|job| !user.submission_times.contains_key(&job.id)).count();
+        let new_job_count = jobs.iter().filter(|job| !user.places.contains_key(&job.id)).count();
         if user.entries.len() + new_job_count <= WAITING_JOBS_PER_USER_MAX { Ok(()) } else { Err(QueueFull) }
     }
 }
@@ -314,12 +316,12 @@ impl UserQueue {
         client: QueueClient,
         job: JobRequest,
         submitted: SubmissionKey,
-    ) -> (SubmissionKey, JobId) {
+    ) -> (Place, JobId) {
         let process = Process { pid: client.pid, last_heard: time.now, is_silent: false, has_turn: false };
         self.processes.entry(client.token).or_insert(process);
         self.record_activity(time.now, client.token);
 
-        let key = (*self.submission_times.entry(job.id).or_insert(submitted), job.id);
+        let key = (*self.places.entry(job.id).or_insert_with(|| Place::new(time, &job, submitted)), job.id);
         let entry = self.entries.entry(key).or_insert_with(|| Entry {
             submitted_at: time.now.before(Duration::from_secs(job.age_seconds.into())),
             request: job,
@@ -328,7 +330,7 @@ impl UserQueue {
             is_avoiding_hosts: false,
             position: QueuePosition { has_turn: false, ahead: 0 },
             first_active_unix_seconds: None,
-            earlier_start_unix_seconds: None,
+            earlier_starts: EarlierStarts::default(),
             is_newly_released: false,
             has_tried_to_start: false,
             followers: 0,
@@ -344,21 +346,19 @@ impl UserQueue {
     }
 
     /// Notes a job's start on the user's later jobs, which target hosts then serve after those of other users with an
-    /// equal share. A job without GPUs costs no GPU job its place, and one that reserves nothing costs no job its place.
+    /// equal share. A job that reserves nothing costs no job its place.
     ///
     /// Only the first try counts, or a job whose logins keep failing would keep its user's other jobs at the back.
-    fn record_start(&mut self, time: ClockReadings, key: (SubmissionKey, JobId)) {
+    fn record_start(&mut self, time: ClockReadings, key: (Place, JobId)) {
         let Some(entry) = self.entries.get_mut(&key) else { return };
         if entry.has_tried_to_start || entry.request.resources.is_empty() {
             return;
         }
         entry.has_tried_to_start = true;
 
-        let has_gpus = entry.request.resources.gpus > 0;
+        let resources = entry.request.resources;
         for (_, later) in self.entries.range_mut(key..).skip(1) {
-            if has_gpus || later.request.resources.gpus == 0 {
-                later.earlier_start_unix_seconds = Some(time.unix_micros / MICROS_PER_SECOND);
-            }
+            later.earlier_starts.record(time, resources);
         }
     }
 
@@ -366,13 +366,13 @@ impl UserQueue {
     ///
     /// After a restart of the daemon, the runner's child may register the job first. Ages are in whole seconds, so the
     /// child's time could put the job out of order.
-    fn move_if_new_to_client(&mut self, token: ProcessToken, id: JobId, submitted: SubmissionKey) {
-        let Some(time) = self.submission_times.get_mut(&id) else { return };
-        let Some(entry) = self.entries.remove(&(*time, id)) else { return };
+    fn move_if_new_to_client(&mut self, token: ProcessToken, id: JobId, new_place: Place) {
+        let Some(place) = self.places.get_mut(&id) else { return };
+        let Some(entry) = self.entries.remove(&(*place, id)) else { return };
         if !entry.processes.contains(&token) {
-            *time = submitted;
+            *place = new_place;
         }
-        self.entries.insert((*time, id), entry);
+        self.entries.insert((*place, id), entry);
     }
 
     fn record_activity(&mut self, now: Timestamp, token: ProcessToken) {
@@ -389,7 +389,7 @@ impl UserQueue {
             entry.processes.retain(|token| !is_selected(*id, *token));
             registered_processes.extend(entry.processes.iter().copied());
             if entry.processes.is_empty() {
-                self.submission_times.remove(id);
+                self.places.remove(id);
             }
             !entry.processes.is_empty()
         });
@@ -487,6 +487,7 @@ impl UserQueue {
                 }
             }
         }
+        self.reorder_first_turns();
     }
 }
 

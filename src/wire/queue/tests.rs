@@ -34,6 +34,7 @@ fn job() -> JobRequest {
         time_limit_seconds: None,
         age_seconds: 8,
         shape: 9,
+        is_first: false,
     }
 }
 
@@ -150,9 +151,15 @@ fn largest_enqueue_request_round_trips() {
         time_limit_seconds: Some(u32::MAX),
         age_seconds: u32::MAX,
         shape: u64::MAX,
+        is_first: false,
     };
-    let request = Request::Queue(QueueRequest::Enqueue(ProcessToken(u64::MAX), vec![longest; JOBS_PER_REQUEST_MAX]));
-    assert_eq!(decode_request(&encode_request(&request)[4..]), Ok(request));
+    // `--first` adds a byte. It fits, because a job has either a share of one GPU or several whole ones.
+    let first = |resources| JobRequest { resources, is_first: true, ..longest.clone() };
+    let share = first(Resources { gpus: 1, ..longest.resources });
+    for job in [share, first(longest.resources.with_whole_gpus()), longest.clone()] {
+        let request = Request::Queue(QueueRequest::Enqueue(ProcessToken(u64::MAX), vec![job; JOBS_PER_REQUEST_MAX]));
+        assert_eq!(decode_request(&encode_request(&request)[4..]), Ok(request));
+    }
 }
 
 #[test]

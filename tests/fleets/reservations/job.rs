@@ -64,6 +64,7 @@ impl Submission {
             time_limit_seconds: None,
             age_seconds: 0,
             shape: u64::from(stream.gpu_share_mib) << 32 | u64::from(stream.gpus) << 16 | u64::from(stream.hosts),
+            is_first: stream.is_first,
         };
 
         let seed = request.id.as_u64().to_string();

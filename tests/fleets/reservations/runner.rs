@@ -78,6 +78,7 @@ impl Lab {
             group,
             submitted_at: Timestamp::ZERO.after(job.submitted),
             sequence: job.submitted.as_micros() as u64,
+            is_first: job.stream.is_first,
             name: job.stream.program.to_owned(),
             max_running: job.stream.max_running,
             wait_limit: None,

@@ -110,6 +110,8 @@ pub struct Stream {
     pub retries: u32,
     /// `--max-running`, or in a submission the limit that has replaced it. The jobs are named after their program.
     pub max_running: Option<u32>,
+    /// `--first`
+    pub is_first: bool,
     /// This many further jobs are submitted as earlier ones end, as GNU parallel does.
     pub fed_jobs: usize,
     /// From when until when no host finds the program.
@@ -156,6 +158,7 @@ impl Stream {
             correction: None,
             retries: 0,
             max_running: None,
+            is_first: false,
             fed_jobs: 0,
             has_typo: false,
             program_missing: None,

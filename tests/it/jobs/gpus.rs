@@ -68,6 +68,7 @@ fn request_beyond_the_queue_limit_is_refused() {
         time_limit_seconds: None,
         age_seconds: 0,
         shape: 0,
+        is_first: false,
     };
     let jobs: Vec<JobRequest> = (0..WAITING_JOBS_PER_USER_MAX).map(job).collect();
     let (mut daemon, ack) = (UnixStream::connect(cluster.hosts[0].socket()).unwrap(), encode_reply(&Reply::Ack));

@@ -42,6 +42,7 @@ fn enqueue(host: &Host, count: u64) {
         time_limit_seconds: None,
         age_seconds: 0,
         shape: 0,
+        is_first: false,
     };
     for jobs in (0..count).map(job).collect::<Vec<_>>().chunks(JOBS_PER_REQUEST_MAX) {
         let request = Request::Queue(QueueRequest::Enqueue(ProcessToken(1), jobs.to_vec()));
@@ -83,6 +84,7 @@ fn wait_reason_states_what_job_needs() {
             time_limit_seconds: None,
             age_seconds: 0,
             shape: number,
+            is_first: false,
         };
         let status = WaitStatus { submitted: SubmissionKey(number), reason: Some(reason), is_avoiding_hosts: false };
         exchange(&cluster.hosts[0], &Request::Queue(QueueRequest::Wait(ProcessToken(1), job, status)));

@@ -4,6 +4,7 @@ mod amounts;
 mod commands;
 mod containers;
 mod detach;
+mod first;
 mod fixture;
 mod gpus;
 mod limit;

@@ -30,6 +30,7 @@ fn job(number: u64) -> QueuedJob {
         group: 9,
         submitted_at: Timestamp::ZERO,
         sequence: number,
+        is_first: false,
         name: "fit".to_owned(),
         max_running: None,
         wait_limit: Some(WAIT_LIMIT),
@@ -160,6 +161,18 @@ fn place_is_free_only_when_its_launch_has_ended() {
 
     handle(dispatcher, 0, running(0));
     assert_eq!(handle(dispatcher, 0, turns(&[3])), [(3, Decision::Launch)]);
+}
+
+#[test]
+fn first_job_takes_a_place_under_a_limit() {
+    let dispatcher = &mut sweep();
+    change_limit(dispatcher, &[1, 2, 3], Some(2));
+    handle(dispatcher, 0, Event::Submitted(QueuedJob { is_first: true, max_running: Some(2), ..job(4) }));
+    assert_eq!(handle(dispatcher, 0, running(0)), [(2, Decision::Stop(StopReason::Held))]);
+    assert_eq!(handle(dispatcher, 0, turns(&[4])), []);
+
+    handle(dispatcher, 0, running(0));
+    assert_eq!(handle(dispatcher, 0, turns(&[4])), [(4, Decision::Launch)]);
 }
 
 #[test]

@@ -25,6 +25,7 @@ fn job(number: u64, shape: u64) -> JobRequest {
         time_limit_seconds: None,
         age_seconds: 0,
         shape,
+        is_first: false,
     }
 }
 
@@ -218,6 +219,64 @@ fn released_jobs_get_their_turns_in_order() {
 
     report_at(&mut queue, 9, &job(1, 0), 0, None);
     assert_eq!(queue.turns(at(9), process(99)), [1, 2, 3].map(JobId::from_random));
+}
+
+fn first_job(number: u64) -> JobRequest {
+    JobRequest { is_first: true, ..job(number, 0) }
+}
+
+fn stated_submission(queue: &LocalQueue, job: &JobRequest) -> u64 {
+    queue.claim_details(at(99), ADA, String::new(), job, ClaimIntent::default()).submitted_unix_micros
+}
+
+#[test]
+fn first_jobs_take_the_place_of_the_oldest() {
+    // After a restart of the daemon, the jobs can register in any order.
+    let jobs = [first_job(6), job(2, 0), first_job(5), job(1, 0), job(3, 0)];
+    let queue = queue_of(&jobs);
+    assert_eq!(turns(&queue), [5, 6, 1]);
+
+    let oldest = at(1).unix_micros;
+    assert_eq!([2, 0, 3].map(|index: usize| stated_submission(&queue, &jobs[index])), [oldest - 2, oldest - 1, oldest]);
+    assert_eq!(jobs.map(|job| stated_second(&queue, &job)), [1, 2, 1, 1, 3]);
+}
+
+#[test]
+fn first_job_gains_no_date() {
+    let jobs = [job(1, 0), job(2, 0), first_job(8), first_job(9)];
+    let mut queue = queue_of(&jobs);
+    report_at(&mut queue, 20, &jobs[2], 0, Some(WaitReason::Starting));
+    assert_eq!([3, 0, 1].map(|index: usize| stated_second(&queue, &jobs[index])), [20, 20, 20]);
+
+    // An ordinary job that starts has used its date, which leaves the job with `--first` its own.
+    let mut queue = queue_of(&jobs);
+    report_at(&mut queue, 20, &jobs[0], 0, Some(WaitReason::Starting));
+    assert_eq!(stated_second(&queue, &jobs[2]), 8);
+}
+
+#[test]
+fn first_cpu_jobs_use_the_date_of_a_gpu_job_once() {
+    let cpu_job = |number| JobRequest { resources: Resources { cpus: 1, ..Resources::default() }, ..first_job(number) };
+    let jobs = [job(1, 0), cpu_job(8), cpu_job(25)];
+    let mut queue = queue_of(&jobs[..2]);
+    report_at(&mut queue, 20, &jobs[1], 0, Some(WaitReason::Starting));
+    report_at(&mut queue, 25, &jobs[2], at(25).unix_micros, None);
+    assert_eq!(jobs.map(|job| stated_second(&queue, &job)), [1, 1, 20]);
+}
+
+#[test]
+fn first_job_on_several_hosts_exchanges_its_turn() {
+    let jobs = [job(1, 0), first_job(20)].map(|job| JobRequest { hosts: 2, ..job });
+    let mut queue = queue_of(&jobs[..1]);
+    report_at(&mut queue, 20, &jobs[1], at(20).unix_micros, None);
+    assert_eq!(jobs.map(|job| stated_second(&queue, &job)), [20, 10]);
+}
+
+#[test]
+fn first_job_changes_no_listed_age() {
+    let mut queue = LocalQueue::default();
+    queue.enqueue(at(0), process(99), vec![JobRequest { age_seconds: 60, ..job(1, 0) }, first_job(2)]).unwrap();
+    assert_eq!(queue.waiting_jobs(at(0).now).map(|job| job.age_seconds).collect::<Vec<_>>(), [0, 60]);
 }
 
 #[test]
