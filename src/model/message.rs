@@ -6,12 +6,11 @@
 
 use std::net::SocketAddr;
 
-use super::claim::{DetailedAnswer, DetailedClaim};
+use super::claim::{DetailedAnswer, DetailedClaim, RequestId};
 use super::history::BackfillMessage;
 use super::job_list::JobListMessage;
 use super::node::{NodeId, PublicKey, SessionId, Version};
 use super::record::Record;
-use super::reservation::RequestId;
 use super::time::{Age, Aged, Timestamp};
 
 /// The version of a host's record that the sender holds.

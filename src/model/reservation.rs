@@ -7,6 +7,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+pub use super::claim::RequestId;
 use crate::model::job::{AnswerDetails, ClaimIntent, HostedJob, JobId, JobRequest, WaitReason};
 use crate::model::{Claim, ClaimAnswer, NodeId, SubmissionKey};
 
@@ -29,44 +30,6 @@ pub struct GpuProcess {
     pub memory_mib: Option<NonZeroU32>,
     /// Whether it may have been on that GPU before another user reserved it. The daemon sets this.
     pub came_first: bool,
-}
-
-/// The top 19 bits of a claim's request number.
-const REQUEST_ID_TAG: u64 = 0x5_A3C7;
-
-/// The id of a claim.
-///
-/// Once a claim is granted, its reservation is known only by a *request number*, which encodes this id: tag (19 bits),
-/// holder flag (1), waiter (32), attempt (12). A job that claimed nothing is held under a random number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RequestId {
-    /// A holder will take over the grant.
-    pub expects_holder: bool,
-    /// Identifies the command, and with it a queue position.
-    pub waiter: u32,
-    /// Increases whenever a grant is returned, so that a delayed answer cannot match a later claim. Wraps around.
-    pub attempt: u16,
-}
-
-impl RequestId {
-    /// Returns `None` for a random request number.
-    #[must_use]
-    pub fn decode(request: u64) -> Option<Self> {
-        (request >> 45 == REQUEST_ID_TAG).then_some(Self {
-            expects_holder: (request >> 44) & 1 == 1,
-            waiter: (request >> 12) as u32,
-            attempt: (request & 0xfff) as u16,
-        })
-    }
-
-    /// Returns the request number.
-    #[must_use]
-    pub fn encode(self) -> u64 {
-        (REQUEST_ID_TAG << 45)
-            | (u64::from(self.expects_holder) << 44)
-            | (u64::from(self.waiter) << 12)
-            | u64::from(self.attempt & 0xfff)
-    }
 }
 
 /// Returns the lowest `count` set bits of `bits`, or all of them if there are fewer.
