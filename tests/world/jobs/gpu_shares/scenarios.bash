@@ -71,7 +71,7 @@ eight_shares_fill_a_gpu() {
     for user in ada ada ada ada bob bob bob; do $user run --detach --gpu share:8G -- ./allocate 3000; done
     eventually allocated 8
     same "$(find /tmp/allocations -name '0.*' | wc -l)" 8
-    eventually shows '^node3 +0 .* ada,bob +shared, no room$' bob gpus
+    eventually shows '^node3 +0 .* ada,bob +shared, no room, or kept for waiting jobs$' bob gpus
     shows "^$first .* 8.0 GiB of a GPU" ada jobs
     shows '"gpus":1,"gpu_share_bytes":8589934592' ada jobs --json
 
