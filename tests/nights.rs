@@ -15,6 +15,7 @@ mod reservations {
     mod lab;
     mod login;
     mod nights;
+    mod outsiders;
     mod runner;
     mod scenario;
     mod steering;

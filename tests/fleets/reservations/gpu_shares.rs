@@ -1,6 +1,6 @@
 //! Sweeps of shares beside jobs for whole GPUs. The lab panics if a GPU is ever overbooked.
 
-use super::scenario::{Arrivals, DAY, HOUR, Length, MINUTE, Scenario, Stream};
+use super::scenario::{Arrivals, DAY, HOUR, Length, MINUTE, Policy, Scenario, Stream};
 use super::{run, shared_lab};
 
 const JOB_LENGTH: Length = Length::Between(HOUR.checked_div(2).unwrap(), HOUR);
@@ -49,4 +49,25 @@ fn shares_of_several_sizes_survive_frequent_faults() {
     let outcome = run("mixed shares", &scenario);
     assert!(outcome.busy >= 0.85);
     assert!(outcome.streams[2..].iter().all(|stream| stream.median_wait() <= 3 * HOUR));
+}
+
+/// The outsiders belong to both users.
+fn sweeps_beside_outsiders(policy: Policy) -> Scenario {
+    let trickle = Stream { arrivals: Arrivals::Every(HOUR), ..sweep(2, 8) };
+    let streams = vec![sweep(1, 24), trickle];
+    Scenario { streams, policy, outsider_interval: Some(HOUR), fault_interval: 2 * HOUR, ..shared_lab(1, 2, 2) }
+}
+
+#[test]
+fn shares_leave_outsiders_their_memory() {
+    let scenario = sweeps_beside_outsiders(Policy::Complete);
+    let outcome = run("shares beside outsiders", &scenario);
+    assert!(outcome.outsiders >= 10);
+    assert!(concurrency(outcome.streams[0].gpu_hours, &scenario) >= 3.0);
+}
+
+#[test]
+#[should_panic = "double-booked"]
+fn free_memory_alone_overbooks_gpus_with_outsiders() {
+    run("shares beside unlisted outsiders", &sweeps_beside_outsiders(Policy::NoProcessList));
 }

@@ -313,7 +313,7 @@ impl Job {
             match lab.is_reachable(self.origin, host).then(|| self.hold(lab, host, hold)).flatten() {
                 Some(HoldReservationAnswer::Held { devices, .. }) => {
                     assert_eq!(devices.count_ones(), u32::from(hold.count));
-                    lab.hosts[host].occupy(self.number, devices, self.submission.stream.gpu_share_mib);
+                    lab.hosts[host].occupy(self.number, self.uid, devices, self.submission.stream.gpu_share_mib);
                     self.holds[index].1.active_gpu_mask = devices;
                 }
                 Some(HoldReservationAnswer::NotReady) | None => {
@@ -344,7 +344,12 @@ impl Job {
         let JobRequest { id, resources, hosts, time_limit_seconds, .. } = self.submission.request;
         let job = HostedJob { id, label: String::new(), resources, hosts, time_limit_seconds, leader_pid: self.number };
         let now = lab.now;
-        lab.with_daemon(host, |daemon| daemon.ledger.hold(now, hold, owner, job))
+        let foreign_pids = lab.hosts[host].foreign_pids(self.number, self.uid, hold.active_gpu_mask);
+        lab.with_daemon(host, |daemon| {
+            let answer = daemon.ledger.hold(now, hold, owner, job);
+            daemon.ledger.set_foreign_pids(hold.request, self.uid, foreign_pids);
+            answer
+        })
     }
 
     fn vacate(&mut self, lab: &mut Lab, releases: bool) {

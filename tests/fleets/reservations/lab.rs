@@ -7,11 +7,12 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use peermon::model::gpu_share::{SHARES_PER_GPU_MAX, ShareableGpu};
 use peermon::model::job::JobId;
-use peermon::model::reservation::SubscriptionTopic;
+use peermon::model::reservation::{GpuProcess, SubscriptionTopic};
 use peermon::model::{Message, NodeId, Timestamp};
 use peermon::scheduler::reservation::endpoint::ReservationEndpoint;
 use peermon::scheduler::reservation::ledger::RESTART_GRACE_PERIOD;
@@ -19,8 +20,9 @@ use peermon::scheduler::reservation::local_queue::ClockReadings;
 
 use super::checks::{Check, Observations};
 use super::job::{Job, Submission};
+use super::outsiders::Outsider;
 use super::runner::{FIRST_RUNNER_PID, User};
-use super::scenario::{Arrivals, GPU_MIB, Length, MINUTE, Outcome, Scenario, StreamOutcome};
+use super::scenario::{Arrivals, GPU_MIB, Length, MINUTE, Outcome, Policy, Scenario, StreamOutcome};
 use crate::rng::TestRng;
 
 /// The hosts without GPUs, on which users submit. They come after the GPU hosts.
@@ -65,6 +67,7 @@ pub enum WorkloadEvent {
     /// The index is that of the scenario's changes.
     ChangeLimit(usize),
     Fault,
+    Outsider,
     /// A pause ends, and must not be skipped.
     Wake,
 }
@@ -75,34 +78,67 @@ pub struct Host {
     deadline: Option<Timestamp>,
     partitioned_until: Timestamp,
     set_aside_gpus: u32,
-    /// The GPUs of each running job, and the memory that it takes of each.
-    running_jobs: BTreeMap<u32, (u32, u32)>,
+    running_jobs: BTreeMap<u32, RunningJob>,
+    pub outsiders: Vec<Outsider>,
+    /// The processes of the last sample.
+    listed_processes: Vec<GpuProcess>,
+}
+
+struct RunningJob {
+    uid: u32,
+    gpus: u32,
+    /// What it takes of each GPU.
+    memory_mib: u32,
 }
 
 impl Host {
     /// Panics if that overbooks a GPU.
-    pub fn occupy(&mut self, job: u32, gpus: u32, share_mib: u32) {
-        self.running_jobs.insert(job, (gpus, if share_mib == 0 { GPU_MIB } else { share_mib }));
-        let sizes: Vec<u32> =
-            self.running_jobs.values().filter(|(other_gpus, _)| other_gpus & gpus != 0).map(|(_, mib)| *mib).collect();
-        assert!(
-            sizes.len() <= SHARES_PER_GPU_MAX && sizes.iter().sum::<u32>() <= GPU_MIB,
-            "job {job} is double-booked"
-        );
+    pub fn occupy(&mut self, job: u32, uid: u32, gpus: u32, share_mib: u32) {
+        let memory_mib = if share_mib == 0 { GPU_MIB } else { share_mib };
+        self.running_jobs.insert(job, RunningJob { uid, gpus, memory_mib });
+
+        let sizes: Vec<u32> = self.job_sizes_on(gpus).collect();
+        let outsiders =
+            self.outsiders.iter().filter(|outsider| outsider.is_established && outsider.process.gpu & gpus != 0);
+        let taken_mib = sizes.iter().sum::<u32>() + outsiders.map(Outsider::memory_mib).sum::<u32>();
+        assert!(sizes.len() <= SHARES_PER_GPU_MAX && taken_mib <= GPU_MIB, "job {job} is double-booked");
     }
 
     pub fn vacate(&mut self, job: u32) {
         self.running_jobs.remove(&job);
     }
 
-    fn occupied_gpus(&self) -> u32 {
-        self.running_jobs.values().fold(0, |all, (gpus, _)| all | gpus)
+    pub fn unreserved_mib(&self, gpu: u32) -> u32 {
+        GPU_MIB - self.job_sizes_on(gpu).sum::<u32>()
     }
 
-    /// The memory that the sensor sees in use. Half of the jobs never show, so only the reservation protects them.
-    fn visibly_used_mib(&self, gpu: u32) -> u32 {
-        let visible_jobs = self.running_jobs.iter().filter(|(job, (gpus, _))| *job % 2 == 1 && gpus & gpu != 0);
-        visible_jobs.map(|(_, (_, mib))| mib).sum()
+    /// The other processes of the job's user on these GPUs, in the last sample.
+    pub fn foreign_pids(&self, job: u32, uid: u32, gpus: u32) -> Vec<u32> {
+        let own_processes =
+            self.listed_processes.iter().filter(|process| process.uid == uid && process.gpu & gpus != 0);
+        own_processes.map(|process| process.pid).filter(|pid| *pid != job).collect()
+    }
+
+    fn job_sizes_on(&self, gpus: u32) -> impl Iterator<Item = u32> {
+        self.running_jobs.values().filter(move |job| job.gpus & gpus != 0).map(|job| job.memory_mib)
+    }
+
+    fn occupied_gpus(&self) -> u32 {
+        self.running_jobs.values().fold(0, |all, job| all | job.gpus)
+    }
+
+    /// The processes that the sensor sees on `gpu`. Half of the jobs never show, so only the reservation protects them.
+    fn visible_processes(&self, gpu: u32) -> impl Iterator<Item = GpuProcess> {
+        let visible_jobs = self.running_jobs.iter().filter(move |(pid, job)| *pid % 2 == 1 && job.gpus & gpu != 0);
+        let job_processes = visible_jobs.map(move |(&pid, job)| GpuProcess {
+            pid,
+            uid: job.uid,
+            gpu,
+            memory_mib: NonZeroU32::new(job.memory_mib),
+            came_first: false,
+        });
+        job_processes
+            .chain(self.outsiders.iter().map(|outsider| outsider.process).filter(move |process| process.gpu == gpu))
     }
 }
 
@@ -206,6 +242,7 @@ impl Lab {
             lab.wake_after(times.end);
         }
         lab.plan(Length::Exponential(scenario.fault_interval), WorkloadEvent::Fault);
+        lab.plan_outsider();
         lab
     }
 
@@ -358,19 +395,7 @@ impl Lab {
                 let reply = self.with_daemon(to, |daemon| daemon.receive_message(now, node(from), &message));
                 reply.flatten().into_iter().for_each(|reply| self.send(to, from, reply));
             }
-            Event::Sample(host) => {
-                let gpus = if host < self.scenario.gpu_hosts { self.all_gpus() } else { 0 };
-                let read_card = |gpu: u32| {
-                    let free_mib = GPU_MIB - self.hosts[host].visibly_used_mib(gpu);
-                    ShareableGpu { gpu, nominal_mib: GPU_MIB, offered_mib: GPU_MIB, free_mib }
-                };
-                let cards: Vec<ShareableGpu> = (0..gpus.count_ones()).map(|slot| read_card(1 << slot)).collect();
-                let idle = cards.iter().filter(|card| card.free_mib == GPU_MIB).map(|card| card.gpu).sum();
-                self.with_daemon(host, |daemon| {
-                    daemon.ledger.set_shareable_gpus(cards);
-                    daemon.ledger.record_gpu_sample(now, (gpus, idle));
-                });
-            }
+            Event::Sample(host) => self.sample(host),
             Event::StartDaemon(host) => {
                 self.hosts[host].daemon = Some(ReservationEndpoint::new(now));
                 self.schedule(SENSOR_DELAY, Event::Sample(host));
@@ -402,6 +427,29 @@ impl Lab {
                 self.schedule(TICK_INTERVAL, Event::Tick);
             }
         }
+    }
+
+    fn sample(&mut self, host: usize) {
+        let gpus = if host < self.scenario.gpu_hosts { self.all_gpus() } else { 0 };
+        let mut cards = Vec::new();
+        let mut processes = Vec::new();
+        for gpu in (0..gpus.count_ones()).map(|slot| 1 << slot) {
+            let sizes = self.hosts[host].visible_processes(gpu).filter_map(|process| process.memory_mib);
+            let free_mib = GPU_MIB.saturating_sub(sizes.map(NonZeroU32::get).sum());
+            cards.push(ShareableGpu { gpu, nominal_mib: GPU_MIB, offered_mib: GPU_MIB, free_mib });
+            if self.scenario.policy != Policy::NoProcessList {
+                processes.extend(self.hosts[host].visible_processes(gpu));
+            }
+        }
+
+        let now = self.now;
+        let idle = cards.iter().filter(|card| card.free_mib == GPU_MIB).map(|card| card.gpu).sum();
+        self.with_daemon(host, |daemon| {
+            daemon.ledger.set_shareable_gpus(cards);
+            daemon.ledger.record_gpu_sample(now, (gpus, idle));
+            daemon.ledger.record_gpu_processes(now, &mut processes, |_| false);
+        });
+        self.hosts[host].listed_processes = processes;
     }
 
     fn users_with_runner(&self) -> Vec<u32> {
@@ -447,6 +495,9 @@ impl Lab {
         let is_polling = self.users.values().any(|user| !user.refusals.is_empty());
         let duration = next.saturating_sub(self.time()).min(if is_polling { POLLING_SKIP_MAX } else { SKIP_MAX });
         self.skipped += duration;
+        for outsider in self.hosts.iter_mut().flat_map(|host| &mut host.outsiders) {
+            outsider.is_established = true;
+        }
         self.measure();
         for host in 0..self.scenario.gpu_hosts {
             self.with_daemon(host, |daemon| daemon.ledger.fast_forward(duration));
@@ -473,6 +524,10 @@ impl Lab {
                 WorkloadEvent::Correct(stream) => self.correct(stream),
                 WorkloadEvent::ChangeLimit(index) => self.change_limit(self.scenario.limit_changes[index]),
                 WorkloadEvent::Wake => {}
+                WorkloadEvent::Outsider => {
+                    self.start_or_end_outsider();
+                    self.plan_outsider();
+                }
                 WorkloadEvent::Fault => {
                     self.inject_fault();
                     self.plan(Length::Exponential(self.scenario.fault_interval), event);

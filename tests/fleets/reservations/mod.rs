@@ -8,6 +8,7 @@ mod lab;
 mod login;
 mod long_nights;
 mod nights;
+mod outsiders;
 mod runner;
 mod scenario;
 mod steering;
@@ -51,6 +52,7 @@ fn shared_lab(gpu_hosts: usize, gpus_per_host: u8, days: u32) -> Scenario {
         ambiguous_until: Duration::ZERO,
         command: &["./PROGRAM"],
         missing_keys: Vec::new(),
+        outsider_interval: None,
         limit_changes: Vec::new(),
     }
 }

@@ -42,6 +42,7 @@ pub fn night(gpu_hosts: usize, gpus_per_host: u8, streams: Vec<Stream>) -> Scena
         ambiguous_until: Duration::ZERO,
         command: COMMANDS[0],
         missing_keys: Vec::new(),
+        outsider_interval: None,
         limit_changes: Vec::new(),
     }
 }

@@ -38,6 +38,8 @@ pub struct Scenario {
     pub command: &'static [&'static str],
     /// When a user's logins are refused.
     pub missing_keys: Vec<(u32, Range<Duration>)>,
+    /// The mean time until a program outside peermon starts or ends on some GPU.
+    pub outsider_interval: Option<Duration>,
     pub limit_changes: Vec<LimitChange>,
 }
 
@@ -87,6 +89,8 @@ pub enum Policy {
     NoCheckResults,
     /// The runner finds no running job.
     NoCounting,
+    /// The sensor lists no processes.
+    NoProcessList,
     /// The runner reads each job's limit only once.
     NoLimitChanges,
 }
@@ -186,6 +190,7 @@ pub struct Outcome {
     /// For each host, the fraction of the time in which it had GPUs set aside.
     pub set_aside_time: Vec<f64>,
     pub partitions: u32,
+    pub outsiders: u32,
     pub restarts: u32,
     pub killed_waiters: u32,
     pub lost_grants: u32,
