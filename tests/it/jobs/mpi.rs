@@ -208,7 +208,8 @@ fn caller_waits_for_both_grace_periods() {
 fn stop_releases_waiting_agents() {
     let cluster = Cluster::start(&[0, 0]);
     let launcher = r#"PMIX_RANK=0 sh rank 0 & rank=$!
-        remote "cd '$PWD'; trap '' TERM; touch started; until grep -qs agent events; do sleep 0.1; done" & agent=$!
+        remote "cd '$PWD'; trap '' TERM; touch started
+            for _ in \$(seq 600); do grep -qs agent events && break; sleep 0.1; done" & agent=$!
         until [ -e ready.0 ] && [ -e started ]; do sleep 0.1; done; echo ready
         wait $rank; wait $agent; echo "agent $?" >>events"#;
     let events = events_of_stopped_job(&cluster, "-n 2 --grace 1h", "./orterun launcher", launcher);
