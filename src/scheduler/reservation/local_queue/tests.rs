@@ -259,9 +259,12 @@ fn first_cpu_jobs_use_the_date_of_a_gpu_job_once() {
     let cpu_job = |number| JobRequest { resources: Resources { cpus: 1, ..Resources::default() }, ..first_job(number) };
     let jobs = [job(1, 0), cpu_job(8), cpu_job(25)];
     let mut queue = queue_of(&jobs[..2]);
+    assert_eq!(stated_second(&queue, &jobs[1]), 1);
+
+    // The start uses up the borrowed date, which leaves that job its own.
     report_at(&mut queue, 20, &jobs[1], 0, Some(WaitReason::Starting));
     report_at(&mut queue, 25, &jobs[2], at(25).unix_micros, None);
-    assert_eq!(jobs.map(|job| stated_second(&queue, &job)), [1, 1, 20]);
+    assert_eq!(jobs.map(|job| stated_second(&queue, &job)), [1, 8, 20]);
 }
 
 #[test]
