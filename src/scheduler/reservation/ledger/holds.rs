@@ -31,8 +31,9 @@ const LATE_HOLDER_PRIORITY_PERIOD: Duration = Duration::from_millis(500);
 const JOB_RESTORE_PERIOD: Duration = Duration::from_mins(2);
 
 /// While a share is held, each renewal asks for a sample that is at most this old, so that a job that exceeds its share
-/// is found before its neighbours fail.
-const SHARED_GPU_SAMPLE_AGE_MAX: Duration = Duration::from_millis(900);
+/// is found before its neighbours fail. A job with whole GPUs asks once, because other users' processes in the first
+/// sample after its arrival may stay.
+const WATCHED_GPU_SAMPLE_AGE_MAX: Duration = Duration::from_millis(900);
 
 /// Bounds the memory that one local user can make the daemon use.
 pub(super) const HOLDS_PER_USER_MAX: usize = 1_024;
@@ -52,11 +53,12 @@ impl ReservationLedger {
     ) -> HoldReservationAnswer {
         self.advance(now);
         self.needs_sample |= hold.count > 0 && !self.measured.has_recent_gpu_sample(now);
-        self.needs_sample |= job.resources.gpu_share_mib > 0
-            && self
-                .measured
-                .gpus_sampled_at
-                .is_some_and(|sampled_at| now.since(sampled_at) > SHARED_GPU_SAMPLE_AGE_MAX);
+        if let Some(sampled_at) = self.measured.gpus_sampled_at
+            && now.since(sampled_at) > WATCHED_GPU_SAMPLE_AGE_MAX
+        {
+            let predates_job = hold.count > 0 && now.since(sampled_at).as_secs_f64() > hold.age_seconds.into();
+            self.needs_sample |= predates_job || job.resources.gpu_share_mib > 0;
+        }
 
         let answer = match self.find_or_make_grant(now, hold, &owner, job.resources) {
             Ok(index) => self.register_holder(now, index, owner, job),

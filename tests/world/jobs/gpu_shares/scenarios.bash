@@ -188,8 +188,9 @@ job_that_exceeds_its_share_is_killed() {
 
 job_on_another_users_gpu_is_killed() {
     local owner stray='export CUDA_VISIBLE_DEVICES=0; ./allocate 3000; exit 0'
-    owner=$(bob run --detach --gpu 1 -- ./allocate 3000)
-    eventually allocated 1
+    owner=$(bob run --detach --gpu 1 -- ./allocate 40960)
+    # What the first sample after Bob's arrival shows would be pardoned.
+    eventually shows ' 40.0/80.0 GiB' bob gpus
 
     exits 137 'a GPU that another user has reserved' ada run --gpu 1 -- sh -c "$stray"
     exits 137 'a GPU that another user has reserved' ada run -- sh -c "$stray"

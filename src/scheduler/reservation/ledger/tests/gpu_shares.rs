@@ -117,6 +117,20 @@ fn processes_come_first_until_the_sample_after_an_arrival() {
 }
 
 #[test]
+fn first_sample_follows_an_arrival_at_the_next_renewal() {
+    let mut ledger = ledger_with_cards(1);
+    let whole = job("ada", 0, 1);
+    start(&whole, &mut ledger, 0);
+    assert!(!ledger.take_gpu_sample_request());
+
+    whole.hold(&mut ledger, 2, 1, 1);
+    assert!(ledger.take_gpu_sample_request());
+    ledger.repeat_gpu_sample(2);
+    whole.hold(&mut ledger, 4, 1, 3);
+    assert!(!ledger.take_gpu_sample_request());
+}
+
+#[test]
 fn shares_fill_one_gpu_before_the_next() {
     for (gib, count) in [(2, 8), (24, 3), (40, 2), (80, 1)] {
         let mut ledger = ledger_with_cards(2);
