@@ -74,7 +74,7 @@ impl UserQueue {
             Seniority { submitted: place.submitted, date_unix_seconds: entry.earlier_starts.date(place, resources) };
 
         if place.rank == Rank::First
-            && let Some((oldest_place, oldest)) = self.oldest_ordinary_job()
+            && let Some((oldest_place, oldest)) = self.oldest_ordinary_job(resources)
         {
             // Each position is one microsecond, so that several such jobs keep their order at every host.
             let lead = oldest.position.ahead.saturating_sub(entry.position.ahead).max(1);
@@ -86,10 +86,16 @@ impl UserQueue {
         seniority
     }
 
-    /// A job that is starting does not count, because it has used its date.
-    fn oldest_ordinary_job(&self) -> Option<(Place, &Entry)> {
+    /// The job from which a request for `resources` may borrow. A job that is starting has used its date. A job without
+    /// GPUs holds no place among GPU jobs, and one that reserves nothing holds none among the jobs that do.
+    fn oldest_ordinary_job(&self, resources: Resources) -> Option<(Place, &Entry)> {
+        let holds_place = |entry: &Entry| {
+            let own = entry.request.resources;
+            if resources.gpus > 0 { own.gpus > 0 } else { resources.is_empty() || !own.is_empty() }
+        };
         let start = (Place { rank: Rank::Ordinary, submitted: SubmissionKey(0) }, JobId::from_random(0));
-        let ((place, _), entry) = self.entries.range(start..).find(|(_, entry)| !entry.is_starting())?;
+        let ((place, _), entry) =
+            self.entries.range(start..).find(|(_, entry)| !entry.is_starting() && holds_place(entry))?;
         Some((*place, entry))
     }
 

@@ -268,6 +268,17 @@ fn first_cpu_jobs_use_the_date_of_a_gpu_job_once() {
 }
 
 #[test]
+fn first_job_borrows_nothing_from_a_lesser_request() {
+    let nothing = Resources::default();
+    let one_cpu = Resources { cpus: 1, ..nothing };
+    let one_gpu = Resources { gpus: 1, ..nothing };
+    for (older, first) in [(nothing, one_gpu), (one_cpu, one_gpu), (nothing, one_cpu)] {
+        let jobs = [JobRequest { resources: older, ..job(1, 1) }, JobRequest { resources: first, ..first_job(8) }];
+        assert_eq!(stated_second(&queue_of(&jobs), &jobs[1]), 8);
+    }
+}
+
+#[test]
 fn first_job_on_several_hosts_exchanges_its_turn() {
     let jobs = [job(1, 0), first_job(20)].map(|job| JobRequest { hosts: 2, ..job });
     let mut queue = queue_of(&jobs[..1]);
