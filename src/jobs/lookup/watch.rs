@@ -14,7 +14,7 @@ use crate::jobs::records::{EndRecord, HostProcess, JobProgress, JobRecord, Recor
 use crate::model::Timestamp;
 use crate::model::job::{JobId, JobState};
 use crate::os::{clock, shell};
-use crate::scheduler::dispatch::limits::counted_name;
+use crate::scheduler::dispatch::limits::name_before_parameters;
 
 /// How often to call [`JobWatcher::progress`].
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -100,12 +100,13 @@ impl<'a> JobWatcher<'a> {
             self.lost_or_stalled_since.remove(&id);
         }
 
-        if job.is_paused && !self.has_reported_pause {
+        if job.is_paused
+            && !self.has_reported_pause
+            && let Some(stored) = &job.stored
+        {
             self.has_reported_pause = true;
-            let name = shell::quote(counted_name(job.summary.label.as_deref().unwrap_or_default()));
-            self.session
-                .console
-                .info(format_args!("job {id} is paused; to release it, run: peermon limit {name} none"));
+            let command = command_to_release(&stored.record);
+            self.session.console.info(format_args!("job {id} is paused; to release it, run: {command}"));
         }
 
         // The first call starts the grace period.
@@ -170,4 +171,11 @@ pub(crate) fn describe_job_state(id: JobId, state: JobState, exit_code: Option<i
 
 pub(crate) fn describe_job_end(id: JobId, end: &EndRecord) -> String {
     describe_job_state(id, end.state, end.exit_code, end.message.as_deref())
+}
+
+/// Restores the limit of the job's submission. A Hydra sweep gets a pattern, because its bare name may mean another job.
+fn command_to_release(record: &JobRecord) -> String {
+    let jobs = name_before_parameters(&record.name).map_or_else(|| record.name.clone(), |name| format!("{name} *"));
+    let limit = record.max_running().map_or_else(|| "none".to_owned(), |limit| limit.to_string());
+    format!("peermon limit {} {limit}", shell::quote(&jobs))
 }

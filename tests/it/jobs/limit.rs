@@ -147,6 +147,20 @@ fn waiting_commands_mention_the_pause() {
 }
 
 #[test]
+fn pause_hint_restores_the_sweeps_limit() {
+    let cluster = Cluster::start(&[1]);
+    submit(&cluster, "--name fit --gpu 1 --max-running 1", "a");
+    submit(&cluster, "--name fit --gpu 1 --max-running 1", "b");
+    limit(&cluster, "fit 0");
+
+    let mut wait = Caller::spawn(&mut cluster.hosts[0].job_command("wait fit"));
+    wait.wait_for_lines("stderr", "run: peermon limit fit 1", 1);
+    create(&cluster, "finish");
+    limit(&cluster, "fit 1");
+    assert_eq!(wait.finish().code, Some(0));
+}
+
+#[test]
 fn unsuitable_jobs_are_named_and_unchanged() {
     let cluster = Cluster::start(&[1]);
     let attended = submit(&cluster, "--name fit --gpu 1 --no-wait", "a");
