@@ -52,7 +52,7 @@ expected_warnings() {
     case $1 in
     *dns-update*) echo 'never publishes loopback' ;;
     *'net up'*) echo 'your other private daemon' ;;
-    autoMPIgen*) echo 'exceed the idle CPUs' ;;
+    autoMPIgen* | 'peermon mpigen'*) echo 'exceed the idle CPUs\|no CPU is idle' ;;
     'peermon history node7'*) echo 'node7  *warning  *memory' ;;
     *) echo '^$' ;;
     esac
