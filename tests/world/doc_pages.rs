@@ -118,11 +118,18 @@ fn all_links_resolve() {
 }
 
 #[test]
-fn reference_lists_all_settings_and_fields() {
+fn reference_lists_all_settings() {
     let text = read_page("reference.md");
     let settings = peermon::config::file::FileSettings::keys()
         .map(|(table, key)| if table.is_empty() { key.to_owned() } else { format!("{table}.{key}") });
-    let fields = peermon::facts::FIELDS.iter().map(|field| field.name.to_owned());
-    let missing: Vec<String> = settings.chain(fields).filter(|name| !text.contains(&format!("`{name}`"))).collect();
+    let missing: Vec<String> = settings.filter(|name| !text.contains(&format!("`{name}`"))).collect();
     assert!(missing.is_empty(), "docs/reference.md lacks {missing:?}");
+}
+
+#[test]
+fn query_man_page_lists_all_fields() {
+    let text = read_page("../packaging/man/peermon-query.1");
+    let fields = peermon::facts::FIELDS.iter().map(|field| field.name);
+    let missing: Vec<&str> = fields.filter(|name| !text.contains(&format!("\n\\fB{name}\\fR\n"))).collect();
+    assert!(missing.is_empty(), "peermon-query(1) lacks {missing:?}");
 }
