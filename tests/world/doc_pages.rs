@@ -23,19 +23,12 @@ fn check_page_with_setup(name: &str, setup_script: &str) {
     let text = read_page(name);
     check_mentioned_commands(&text);
     check_links(&text, Path::new("docs").join(name).parent().unwrap().to_str().unwrap());
-    let Some(machine) = Machine::new_for_admin("ada") else { return };
-    machine.stdout_of(setup_script);
-    machine.install_stub("sudo", r#"exec "$@""#);
-    // The machine has no systemd, so `systemctl` forwards to the init script.
-    machine.install_stub("systemctl", r#"[ "$2" != peermon ] || exec /etc/init.d/peermon "$1""#);
-    // Some tools cannot handle a space in the path of their directory.
-    machine.stdout_of(&format!("cp -R '{SOURCE}' /mnt/source"));
+    let Some(machine) = prepare_machine(setup_script) else { return };
     let mut blocks_run = 0;
     for block in code_blocks(&text) {
         match block.kind.as_str() {
             "sh" => {
-                let script = block.lines.join("\n");
-                machine.stdout_of(&format!("set -e; cd /mnt/source; export PEERMON_BINARY=/mnt/peermon\n{script}"));
+                run_example(&machine, &block.lines.join("\n"));
                 blocks_run += 1;
             }
             // `readme` checks these pages' transcripts in the demo.
@@ -47,10 +40,40 @@ fn check_page_with_setup(name: &str, setup_script: &str) {
     assert!(blocks_run > 0, "{name} has no executable example");
 }
 
+fn prepare_machine(setup_script: &str) -> Option<Machine> {
+    let machine = Machine::new_for_admin("ada")?;
+    machine.stdout_of(setup_script);
+    machine.install_stub("sudo", r#"exec "$@""#);
+    // The machine has no systemd, so `systemctl` forwards to the init script.
+    machine.install_stub("systemctl", r#"[ "$2" != peermon ] || exec /etc/init.d/peermon "$1""#);
+    // Some tools cannot handle a space in the path of their directory.
+    machine.stdout_of(&format!("cp -R '{SOURCE}' /mnt/source"));
+    Some(machine)
+}
+
+#[track_caller]
+fn run_example(machine: &Machine, script: &str) -> String {
+    machine.stdout_of(&format!("set -e; cd /mnt/source; export PEERMON_BINARY=/mnt/peermon\n{script}"))
+}
+
 #[test]
 fn admin_guide_examples_run() {
-    // The key rotation keeps its copies in /root.
-    check_page_with_setup("admin.md", "mount -t tmpfs -o mode=700 tmpfs /root");
+    check_page("admin.md");
+}
+
+#[test]
+fn key_rotation_in_man_page_runs() {
+    let page = read_page("../packaging/man/src/peermon-keygen.txt");
+    let (_, section) = page.split_once("== ROTATING THE KEY\n").unwrap();
+    // The indented lines describe the commands.
+    let commands: Vec<&str> =
+        section.lines().take_while(|line| !line.is_empty()).filter(|line| !line.starts_with(' ')).collect();
+
+    // The rotation keeps its copies in /root.
+    let Some(machine) = prepare_machine("mount -t tmpfs -o mode=700 tmpfs /root") else { return };
+    run_example(&machine, "sudo ./install.sh");
+    let output = run_example(&machine, &commands.join("\n"));
+    assert!(output.contains("\"members_lacking_first_key\":0") && output.contains("root:peermon 640"), "{output}");
 }
 
 #[test]

@@ -93,7 +93,7 @@ rotate_key_without_node2() {
                 command peermon keygen --check both; do ((++tries < 5)) || exit; done
             echo "$key"
         }
-        '"$(block 'deploy()' admin.md)"
+        '"$(sed -n '/^== ROTATING THE KEY WITH ANSIBLE/,/^$/{/^[^ =]/p}' "$SOURCE/packaging/man/src/peermon-keygen.txt")"
     same "$(grep -c 'unreachable=0 *failed=0' "$LAB_DIR/admin.log")" 6
     omits "$old" key_of node1
     same "$(main_pid node1 peermon)" "$daemon"
