@@ -6,7 +6,7 @@ use_kerberos
 occupy_gpu2
 
 # recipe CHECK: the line that uses this program.
-recipe() { grep "^@reboot.*$1" docs/jobs.md; }
+recipe() { grep "^@reboot.*$1" packaging/man/src/peermon-run.txt; }
 submit='crontab -; peermon run --detach --exclude gpu1 --gpu 1 --name waiting -- touch started'
 
 step "four users queue a job; only the key and the KCM cache will survive the reboot"

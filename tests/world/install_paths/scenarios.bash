@@ -247,7 +247,7 @@ crontab_line_resumes_local_queue() {
     kill -KILL "${pids[@]}" || true
     [ ! -e ~ada/waiting ]
 
-    exits 0 "$(sed -n 's|^@reboot sleep 60; /|/|p' docs/jobs.md)"
+    exits 0 "$(sed -n 's|^@reboot sleep 60; /|/|p' packaging/man/src/peermon-run.txt)"
     eventually test -e ~ada/waiting
 }
 
