@@ -71,24 +71,14 @@ fn multiplexed_connections_stay_on_one_host() {
     assert_eq!(outcome.stdout.lines().collect::<BTreeSet<_>>().len(), 1, "{outcome:?}");
 }
 
-/// The minimal JupyterHub environment that the recipe's spawner needs in order to choose a host.
-const JUPYTERHUB_STUB: &str = "\
-import sys, types
-sys.path.insert(0, sys.argv[1])
-spawner = types.ModuleType('sshspawner.sshspawner')
-spawner.SSHSpawner = object
-sys.modules['sshspawner'] = types.ModuleType('sshspawner')
-sys.modules['sshspawner.sshspawner'] = spawner
-c = types.SimpleNamespace(JupyterHub=types.SimpleNamespace())
-";
-
 #[test]
 fn jupyterhub_spawner_chooses_eligible_host() {
     let Some(lab) = Lab::new() else { return };
-    let block = recipes().into_iter().find(|block| block.kind == "python").unwrap().lines.join("\n");
+    let page = crate::doc_pages::read_page("integrations.md");
+    let expression = page.split('`').find(|code| code.starts_with("PeermonLib()")).unwrap();
     let library = Path::new(crate::machine::SOURCE).join("packaging/python");
     let chosen = lab.stdout_of(&format!(
-        "/usr/bin/python3 - '{}' <<'END'\n{JUPYTERHUB_STUB}{block}\nprint(c.JupyterHub.spawner_class().choose_remote_host())\nEND",
+        "PYTHONPATH='{}' /usr/bin/python3 - <<'END'\nfrom peermonlib import PeermonLib\nprint({expression})\nEND",
         library.display()
     ));
     assert!(["node1\n", "node2\n", "node3\n"].contains(&chosen.as_str()), "{chosen}");
