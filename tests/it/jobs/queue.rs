@@ -122,6 +122,29 @@ fn retry_pauses_after_quick_failure() {
 }
 
 #[test]
+fn documented_loop_reruns_only_after_time_limits() {
+    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/jobs.md")).unwrap();
+    let (_, rest) = page.split_once("--name md-loop -- sh -c '").unwrap();
+    let (recipe, _) = rest.split_once("'\n").unwrap();
+
+    for (status, final_state) in [(0, "done"), (3, "failed")] {
+        let cluster = Cluster::start(&[0]);
+        let simulation = format!("echo >>checkpoint; [ $(wc -l <checkpoint) -lt 3 ] || exit {status}; exec sleep 100");
+        let mut id = submit(&cluster, "--name md --time 2s", &simulation);
+        let script = format!("PATH='{}':$PATH; {recipe}", cluster.hosts[0].path("bin").display());
+        submit(&cluster, "--name md-loop", &script);
+
+        let outcome = Caller::spawn(&mut cluster.hosts[0].job_command("wait md-loop")).finish();
+        assert_eq!(outcome.code == Some(0), status == 0, "{outcome:?}");
+        while let Some(rerun) = job(&cluster, &id)["rerun_as"].as_str() {
+            assert_eq!(job(&cluster, &id)["state"], "timeout");
+            id = rerun.to_owned();
+        }
+        assert_eq!(job(&cluster, &id)["state"], final_state);
+    }
+}
+
+#[test]
 fn wait_replaces_killed_runner() {
     let cluster = Cluster::start(&[0]);
     let (id, runner) = fail_first_attempt(&cluster);
