@@ -152,6 +152,11 @@ fn workflow_open_mpi_5_stops_while_it_starts() {
 }
 
 #[test]
+fn workflow_open_mpi_5_ranks_with_a_title_can_save() {
+    check_open_mpi_5("check_titled_ranks");
+}
+
+#[test]
 fn workflow_open_mpi_5_avoids_a_blocked_interface() {
     check_open_mpi_5("check_blocked_interface");
 }

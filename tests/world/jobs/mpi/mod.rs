@@ -72,6 +72,16 @@ fn mpich_stops_while_it_starts() {
 }
 
 #[test]
+fn open_mpi_ranks_with_a_title_can_save() {
+    run(OPEN_MPI, &format!("check_titled_ranks mpicc.openmpi {OPEN_MPI}"));
+}
+
+#[test]
+fn mpich_ranks_with_a_title_can_save() {
+    run(MPICH, &format!("check_titled_ranks mpicc.mpich {MPICH}"));
+}
+
+#[test]
 fn open_mpi_spares_a_slower_rank() {
     run(OPEN_MPI, &format!("check_uneven_ranks mpicc.openmpi {OPEN_MPI}"));
 }

@@ -88,6 +88,27 @@ END
     check_trap cancelled 2
 }
 
+# check_titled_ranks MPICC MPIRUN: a title overwrites the variables that mark a rank.
+check_titled_ranks() {
+    local hosts
+    start_trap_lab "$1" "$2"
+    cat >titled <<'END'
+#!/usr/bin/perl
+chomp(my $host = `hostname`);
+$0 = 'train';
+$SIG{TERM} = sub { $SIG{TERM} = 'IGNORE'; sleep 5; system "touch checkpoint.$host"; exit };
+system "echo $$ >pid.$host.$$";
+sleep 600;
+END
+    chmod +x titled
+    for hosts in 2 1; do
+        submit --mpi -n $hosts --grace 30s -- ./trapped 0 'mpirun ./titled' </dev/null >id
+        eventually has_ranks $hosts
+        cancel_job
+        check_trap cancelled $hosts
+    done
+}
+
 # check_early_cancellations MPICC MPIRUN: mpirun starts its daemons and then the ranks, at a pace that depends on the
 # machine. At no moment may the job wait for its grace, which outlasts the test.
 check_early_cancellations() {
