@@ -5,8 +5,8 @@
 //! time that the user would not have had without the option.
 
 use super::{ClockReadings, Entry, MICROS_PER_SECOND, UserQueue};
-use crate::model::SubmissionKey;
 use crate::model::job::{JobId, JobRequest, Resources};
+use crate::model::{Submission, SubmissionKey};
 
 /// A job's place among those of its user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,7 +73,11 @@ impl UserQueue {
         let mut seniority =
             Seniority { submitted: place.submitted, date_unix_seconds: entry.earlier_starts.date(place, resources) };
 
-        if place.rank == Rank::First
+        if place.rank == Rank::First && entry.request.hosts > 1 {
+            // A request for several hosts is dated by its submission, so a borrowed one would undo the user's starts.
+            // It is marked as interactive instead, and each host then puts it just before the user's oldest.
+            seniority.submitted = Submission { unix_micros: place.submitted.0, is_interactive: true }.into();
+        } else if place.rank == Rank::First
             && let Some((oldest_place, oldest)) = self.oldest_ordinary_job(resources)
         {
             // Each position is one microsecond, so that several such jobs keep their order at every host.

@@ -287,6 +287,18 @@ fn first_job_on_several_hosts_exchanges_its_turn() {
 }
 
 #[test]
+fn first_job_on_several_hosts_borrows_no_submission() {
+    let jobs = [job(1, 0), job(2, 0), JobRequest { hosts: 2, ..first_job(30) }];
+    let mut queue = queue_of(&jobs[..2]);
+    report_at(&mut queue, 20, &jobs[0], 0, Some(WaitReason::Starting));
+    report_at(&mut queue, 30, &jobs[2], at(30).unix_micros, None);
+
+    let details = queue.claim_details(at(99), ADA, String::new(), &jobs[2], ClaimIntent::default());
+    assert_eq!(details.submitted_unix_micros, at(30).unix_micros);
+    assert!(matches!(details.order, ClaimOrder::Interactive { .. }));
+}
+
+#[test]
 fn first_job_changes_no_listed_age() {
     let mut queue = LocalQueue::default();
     queue.enqueue(at(0), process(99), vec![JobRequest { age_seconds: 60, ..job(1, 0) }, first_job(2)]).unwrap();
