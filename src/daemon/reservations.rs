@@ -205,7 +205,6 @@ impl ReservationService {
                 };
                 Some(QueueReply::Held(answer, limits))
             }
-            QueueRequest::ReservedGpus => Some(QueueReply::ReservedGpus(endpoint.ledger.reserved_gpus())),
         };
 
         endpoint.queue.resolve_user_names(|uid| self.names.get(uid));

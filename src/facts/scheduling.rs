@@ -12,11 +12,10 @@ use crate::model::{HostView, OptionalFacts};
 const POLICY_FACT_NUMBER: u32 = 36;
 const QUEUE_STATE_FACT_NUMBER: u32 = 37;
 
-/// The first number of the policy. 3.1.0 states 1, and 4.0.0 states 2.
+/// The first number of the policy. 4.0.0 states 2, and asks for a share of a GPU only from that number on.
 const SCHEDULER_PROTOCOL_VERSION: u32 = 3;
 
-/// The versions that have added GPU shares, and `run --first`.
-const GPU_SHARES_VERSION: u32 = 2;
+/// The version that has added `run --first`.
 const FIRST_JOBS_VERSION: u32 = 3;
 
 /// Any change of the policy is broadcast at once.
@@ -68,16 +67,11 @@ impl SchedulingPolicy {
         })
     }
 
-    /// Whether `host` can read a claim for a GPU share. Any other host must be asked for a whole GPU.
-    #[must_use]
-    pub fn grants_shares(host: &HostView) -> bool {
-        protocol_version(host) >= Some(GPU_SHARES_VERSION)
-    }
-
     /// Whether the queue of `host` knows `run --first`. An older daemon would ignore the option.
     #[must_use]
     pub fn orders_first_jobs(host: &HostView) -> bool {
-        protocol_version(host) >= Some(FIRST_JOBS_VERSION)
+        let numbers = host.further.get(POLICY_FACT_NUMBER).and_then(read_numbers);
+        numbers.is_some_and(|[version]| version >= FIRST_JOBS_VERSION)
     }
 
     /// Adds the policy to this host's facts.
@@ -89,11 +83,6 @@ impl SchedulingPolicy {
         ];
         facts.metadata_facts.put(POLICY_FACT_NUMBER, &write_numbers(&numbers));
     }
-}
-
-fn protocol_version(host: &HostView) -> Option<u32> {
-    let [version] = read_numbers(host.further.get(POLICY_FACT_NUMBER)?)?;
-    Some(version)
 }
 
 /// The reservations and the queue of one host.

@@ -72,7 +72,7 @@ pub(crate) struct JobSpec {
     pub version: u8,
     pub process: Option<ProcessSettings>,
     pub terminal: Option<TerminalSpec>,
-    /// The daemon to ask for the host's GPUs, which are then hidden from the job. 3.1.0 hides only the reserved ones.
+    /// The daemon to ask for the host's GPUs, which are then hidden from the job.
     #[serde(rename = "hide_reserved_gpus")]
     pub hide_gpus: Option<DaemonLocator>,
     /// The reservation of a job without GPUs. One field would do for both tickets, but released versions send two.
@@ -254,7 +254,7 @@ pub(super) enum SupervisorMessage {
     Ended(JobEnd),
     /// Only from the first host of an MPI job.
     HelperCommand(HelperCommand),
-    /// Only if [`MpiLayout::stops_in_steps`] is set.
+    /// Only in an MPI job.
     StopStep(StopStep),
 }
 

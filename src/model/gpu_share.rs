@@ -49,7 +49,7 @@ impl ShareableGpu {
         reading.put(FACT_NUMBER, &bytes);
     }
 
-    /// The GPUs in a sensor reading. The sensor of 3.1.0 lists none.
+    /// The GPUs in a sensor reading.
     #[must_use]
     pub fn from_sensor_facts(reading: &OptionalFacts) -> Vec<Self> {
         let rows: Option<Vec<[u32; 4]>> = reading.get(FACT_NUMBER).and_then(|bytes| ciborium::from_reader(bytes).ok());

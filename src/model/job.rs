@@ -357,7 +357,8 @@ pub struct JobList {
     pub jobs: Vec<JobSummary>,
     /// The hosts that did not answer.
     pub silent_hosts: Vec<HostName>,
-    /// Always empty. The released format requires the field.
+    /// Always empty. 4.0.0 requires the field.
+    #[serde(default)]
     pub older_hosts: Vec<HostName>,
     /// Whether a host hid the names of other users.
     pub hides_names: bool,

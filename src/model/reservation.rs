@@ -144,8 +144,6 @@ pub enum QueueRequest {
     /// Takes over, renews or restores a job's reservation on this host. The holder of a share adds the ids of its
     /// user's processes on that GPU that are not the job's.
     Hold(HoldReservationRequest, HostedJob, Vec<u32>),
-    /// Asks which GPUs of this host are reserved. Only the jobs of 3.1.0 do so.
-    ReservedGpus,
 }
 
 /// The reply to a [`QueueRequest`].
@@ -159,8 +157,6 @@ pub enum QueueReply {
     Claimed(Option<ClaimAnswer>, AnswerDetails),
     /// To [`QueueRequest::Hold`].
     Held(HoldReservationAnswer, JobLimits),
-    /// To [`QueueRequest::ReservedGpus`], one bit per GPU.
-    ReservedGpus(u32),
     /// Nothing was registered, because the user would have more than this many waiting jobs.
     Full(u32),
 }

@@ -133,7 +133,7 @@ pub(super) fn read_answer_details(reader: &mut Reader<'_>) -> Result<AnswerDetai
     Ok(AnswerDetails { reason: read_wait_reason(reader)?, shortfall: reader.optional_uint()? })
 }
 
-/// The size of a share is an added field, for which 3.1.0 would drop the datagram. See `SchedulingPolicy::grants_shares`.
+/// The size of a share is a last field, which a claim for whole GPUs omits.
 fn write_detailed_claim(out: &mut Writer, DetailedClaim { claim, details }: &DetailedClaim) {
     out.array_with_added_number(DETAILED_CLAIM_FIELD_COUNT, details.gpu_share_mib, |out| {
         write(out, claim);

@@ -477,20 +477,11 @@ pub(super) struct FrameFieldReader<'a> {
 impl<'a> FrameFieldReader<'a> {
     /// Reads the first `known_field_count` fields and skips the others, consuming the whole body.
     pub(super) fn read<T>(
-        self,
-        known_field_count: usize,
-        read: impl FnOnce(&mut Reader<'a>) -> Result<T, CborError>,
-    ) -> Result<T, FrameError> {
-        self.read_with_added_numbers(known_field_count, read).map(|(value, [])| value)
-    }
-
-    /// Also returns `N` numbers that follow those fields. The ones that an older version omits are zero.
-    pub(super) fn read_with_added_numbers<T, const N: usize>(
         mut self,
         known_field_count: usize,
         read: impl FnOnce(&mut Reader<'a>) -> Result<T, CborError>,
-    ) -> Result<(T, [u32; N]), FrameError> {
-        let result = self.reader.read_elements_and_added_numbers(self.count, known_field_count, read)?;
+    ) -> Result<T, FrameError> {
+        let result = self.reader.read_extensible_array_elements(self.count, known_field_count, read)?;
         self.reader.expect_end()?;
         Ok(result)
     }

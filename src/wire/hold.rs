@@ -119,8 +119,9 @@ mod tests {
             (HoldReservationAnswer::WrongDaemon, "01 1819 03 00 00 f6"),
         ] {
             let reply = Reply::Queue(QueueReply::Held(answer, JobLimits::default()));
-            assert_eq!(encode_reply(&reply)[4..], decode_hex(&format!("88 {body} 00 00")));
-            assert_eq!(decode_reply(&decode_hex(&format!("86 {body}"))), Ok(reply));
+            let bytes = decode_hex(&format!("88 {body} 00 00"));
+            assert_eq!(encode_reply(&reply)[4..], bytes);
+            assert_eq!(decode_reply(&bytes), Ok(reply));
         }
     }
 

@@ -24,7 +24,6 @@ mod request {
     pub const WAIT_CODE: u64 = 26;
     pub const CLAIM_FOR_JOB_CODE: u64 = 27;
     pub const HOLD_JOB_CODE: u64 = 28;
-    pub const RESERVED_GPUS_CODE: u64 = 29;
 }
 
 mod reply {
@@ -33,7 +32,6 @@ mod reply {
     pub const DETAILED_ANSWER_CODE: u64 = 24;
     pub const JOB_HELD_CODE: u64 = 25;
     pub const QUEUE_FULL_CODE: u64 = 26;
-    pub const RESERVED_GPUS_CODE: u64 = 27;
 }
 
 const JOB_REQUEST_FIELD_COUNT: usize = 10;
@@ -76,7 +74,6 @@ pub(super) fn encode_request(request: &QueueRequest) -> Vec<u8> {
                 }
             })
         }
-        QueueRequest::ReservedGpus => frame(0, request::RESERVED_GPUS_CODE, |_| {}),
     }
 }
 
@@ -91,7 +88,6 @@ pub(super) fn decode_request(kind: u64, fields: FrameFieldReader<'_>) -> Result<
                 reader.bounded_list(JOBS_PER_REQUEST_MAX, claim::read_job_id)?,
             ))
         }),
-        request::RESERVED_GPUS_CODE => fields.read(0, |_| Ok(QueueRequest::ReservedGpus)),
         request::ACTIVE_JOBS_CODE => fields.read(1, read_token).map(QueueRequest::Turns),
         request::WAIT_CODE => fields.read(5, |reader| {
             let token = read_token(reader)?;
@@ -141,7 +137,6 @@ pub(super) fn encode_reply(reply: &QueueReply) -> Vec<u8> {
             out.uint(limits.gpu_memory_mib);
             out.uint(limits.other_users_gpus);
         }),
-        QueueReply::ReservedGpus(gpu_mask) => frame(1, reply::RESERVED_GPUS_CODE, |out| out.uint(*gpu_mask)),
         QueueReply::Full(limit) => frame(1, reply::QUEUE_FULL_CODE, |out| out.uint(*limit)),
     }
 }
@@ -157,13 +152,15 @@ pub(super) fn decode_reply(kind: u64, fields: FrameFieldReader<'_>) -> Result<Qu
         reply::DETAILED_ANSWER_CODE => fields.read(4, |reader| {
             Ok(QueueReply::Claimed(claim::read_answer(reader)?, claim::read_answer_details(reader)?))
         }),
-        reply::JOB_HELD_CODE => {
-            let read = |reader: &mut Reader<'_>| Ok((hold::read_answer(reader)?, reader.optional_uint()?));
-            let ((answer, max_job_time_seconds), [gpu_memory_mib, other_users_gpus]) =
-                fields.read_with_added_numbers(hold::ANSWER_FIELD_COUNT + 1, read)?;
-            Ok(QueueReply::Held(answer, JobLimits { max_job_time_seconds, gpu_memory_mib, other_users_gpus }))
-        }
-        reply::RESERVED_GPUS_CODE => fields.read(1, Reader::uint).map(QueueReply::ReservedGpus),
+        reply::JOB_HELD_CODE => fields.read(hold::ANSWER_FIELD_COUNT + 3, |reader| {
+            let answer = hold::read_answer(reader)?;
+            let limits = JobLimits {
+                max_job_time_seconds: reader.optional_uint()?,
+                gpu_memory_mib: reader.uint()?,
+                other_users_gpus: reader.uint()?,
+            };
+            Ok(QueueReply::Held(answer, limits))
+        }),
         reply::QUEUE_FULL_CODE => fields.read(1, Reader::uint).map(QueueReply::Full),
         kind => Err(FrameError::UnknownKind(kind)),
     }

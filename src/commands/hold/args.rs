@@ -76,14 +76,6 @@ pub enum HoldStep {
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Print which of these detached jobs are not running any more
-    Ended {
-        /// The ids of the jobs
-        ids: Vec<String>,
-        /// The daemon to ask.
-        #[command(flatten)]
-        client: ClientArgs,
-    },
     /// Run a command on one of an MPI job's hosts, in place of ssh
     MpiAgent {
         /// The link by which MPI has called this program

@@ -56,9 +56,6 @@ fn dispatch(args: &HoldArgs, console: &Console) -> Result<Exit, Box<dyn Error>> 
         HoldStep::Survey { ids, client } => {
             runner_survey::run(ids, client, console).map_err(|failure| failure.message)?
         }
-        HoldStep::Ended { ids, client } => {
-            runner_survey::print_ended(ids, client, console).map_err(|failure| failure.message)?
-        }
         HoldStep::MpiAgent { link, host, words } => agent::run(link, host, words)?,
         HoldStep::MpiHelper => helper::run(console)?,
         HoldStep::Terminal { program, arguments } => {

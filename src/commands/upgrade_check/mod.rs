@@ -46,7 +46,7 @@ pub fn run(args: &UpgradeCheckArgs, console: &Console) -> Result<Exit, Failure> 
     }
 
     console.info(format_args!(
-        "{outdated_count} of {} hosts run an older version. Upgrade hosts older than 3.1.0 together, and the others in any order",
+        "{outdated_count} of {} hosts run an older version. Upgrade hosts older than 4.0.0 together, and the others in any order",
         hosts.len()
     ));
     Ok(Exit::Partial)

@@ -13,8 +13,8 @@ use crate::launch::ssh::handover::peermon_executable;
 use crate::launch::ssh::remote_shell;
 use crate::os::process::privileges;
 
-/// What `peermon hold protocol` prints. A caller looks for one of these lines, and one of 3.1.0 mostly for the first.
-pub(crate) const PROTOCOL_PROBE_REPLY: &str = "peermon-hold-2.\npeermon-hold-3.\npeermon-hold-4.\n";
+/// What `peermon hold protocol` prints. A caller looks for one of these lines.
+pub(crate) const PROTOCOL_PROBE_REPLY: &str = "peermon-hold-3.\npeermon-hold-4.\n";
 
 /// The line that most jobs require.
 const REQUIRED_PROTOCOL: &str = "peermon-hold-3.";

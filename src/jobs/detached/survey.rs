@@ -30,9 +30,7 @@ const INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// What a survey prints.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct SurveyReport {
-    /// The jobs that `peermon jobs` would show as ended or lost. The survey is the submitter's program, and that of
-    /// 3.1.0 does not report them.
-    #[serde(default)]
+    /// The jobs that `peermon jobs` would show as ended or lost.
     pub ended: BTreeSet<JobId>,
     /// The jobs with `--retries` that have ended, and have no process on any of their hosts.
     pub stopped: BTreeSet<JobId>,

@@ -24,17 +24,6 @@ use crate::model::job::{JobId, JobState};
 
 /// Prints a [`SurveyReport`]. The ends that hosts report are recorded.
 pub(crate) fn run(ids: &[String], client: &ClientArgs, console: &Console) -> Result<(), Failure> {
-    let report = ask_hosts(ids, client, console)?;
-    console.print(&serde_json::to_string(&report).expect("only ids"))
-}
-
-/// Prints only the jobs that have ended, for a runner of 3.1.0 whose program an upgrade has replaced.
-pub(crate) fn print_ended(ids: &[String], client: &ClientArgs, console: &Console) -> Result<(), Failure> {
-    let report = ask_hosts(ids, client, console)?;
-    console.print(&serde_json::to_string(&report.ended).expect("only ids"))
-}
-
-fn ask_hosts(ids: &[String], client: &ClientArgs, console: &Console) -> Result<SurveyReport, Failure> {
     let session = JobSession::open(client, console)?;
     let snapshot = session.snapshot_for_jobs(&ids.iter().flat_map(|id| id.parse()).collect());
     let jobs = survey(&session, &snapshot, false);
@@ -42,7 +31,7 @@ fn ask_hosts(ids: &[String], client: &ClientArgs, console: &Console) -> Result<S
     let mut report = confirm_stops(&session, &snapshot, &jobs);
     let ended_jobs = jobs.iter().filter(|job| !matches!(job.summary.state, JobState::Waiting | JobState::Running));
     report.ended = ended_jobs.map(|job| job.summary.id).collect();
-    Ok(report)
+    console.print(&serde_json::to_string(&report).expect("only ids"))
 }
 
 fn confirm_stops(session: &JobSession, snapshot: &JobSnapshot, jobs: &[Job]) -> SurveyReport {

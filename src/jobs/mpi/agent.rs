@@ -24,16 +24,13 @@ pub(crate) struct AgentRequest {
     pub(super) host: String,
     pub(super) line: OsString,
     pub(super) environment: Vec<(OsString, OsString)>,
-    #[serde(default)]
-    pub(super) process: Option<ProcessSettings>,
+    pub(super) process: ProcessSettings,
 }
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum AgentReply {
     /// The host is the agent's own, which MPI has not recognised. This is the line without ssh's options and the host.
     Run(OsString),
-    /// The same for the whole line, from the server of a job that 3.1.0 has started.
-    RunHere,
     Exited(i32),
 }
 
@@ -44,14 +41,13 @@ pub(crate) fn run(link: &Path, host: &str, words: &[OsString]) -> io::Result<()>
         host: host.to_owned(),
         line: words.join(" ".as_ref()),
         environment: env::vars_os().collect(),
-        process: Some(ProcessSettings::current()),
+        process: ProcessSettings::current(),
     };
     let server = UnixStream::connect(link.with_file_name(SOCKET_NAME))?;
     frames::write(&server, &request)?;
 
     match frames::read(&server)? {
         AgentReply::Run(line) => Err(super::shell_command(&line).exec()),
-        AgentReply::RunHere => Err(super::shell_command(&request.line).exec()),
         AgentReply::Exited(code) => process::exit(code),
     }
 }

@@ -34,9 +34,7 @@ pub(crate) fn run(console: &Console) -> io::Result<()> {
 
 /// Only one thread may call this, because the shell inherits its umask and limits from the whole process.
 fn spawn(command: &HelperCommand) -> io::Result<Child> {
-    if let Some(settings) = command.process {
-        settings.apply()?;
-    }
+    command.process.apply()?;
 
     let mut shell = super::shell_command(&command.line);
     for (name, value) in &command.changed_variables {

@@ -31,8 +31,7 @@ pub(crate) struct MpiLayout {
     pub slots: u16,
     /// The job's hosts in order, or none until they are chosen.
     pub hosts: Vec<MpiHost>,
-    /// Whether the caller understands [`StopStep`]s. That of 3.1.0 does not, and its jobs are stopped like any other.
-    #[serde(default)]
+    /// Always true. A supervisor of 4.0.0 otherwise reports no [`StopStep`].
     pub stops_in_steps: bool,
 }
 
@@ -59,9 +58,8 @@ pub(crate) struct HelperCommand {
     pub line: OsString,
     /// The variables that the job has set or, with `None`, removed since it started.
     pub changed_variables: Vec<(OsString, Option<OsString>)>,
-    /// The settings of `mpirun`. They are missing if a program of 3.1.0 has sent or relayed this.
-    #[serde(default)]
-    pub process: Option<ProcessSettings>,
+    /// The settings of `mpirun`.
+    pub process: ProcessSettings,
 }
 
 /// The exit status of the [`HelperCommand`] with this id.

@@ -78,6 +78,7 @@ pub(crate) struct SubmissionDetails {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store_time_micros: Option<u64>,
     /// Always 0 in new records. Earlier releases require it, and group the jobs of one submission loop by it.
+    #[serde(default)]
     pub loop_started_at_micros: u64,
     pub rerun_of: Option<JobId>,
     /// Present for a job with `--retries`.

@@ -15,8 +15,8 @@ use crate::cli::host_query::HostQuery;
 use crate::cli::render::fold::CommonDomain;
 use crate::cli::render::units::{format_mib, format_mib_below};
 use crate::client::{Client, HostTable};
-use crate::facts::{QueueState, SchedulingPolicy};
-use crate::model::job::{AnswerDetails, JobRequest, Resources, WaitReason};
+use crate::facts::QueueState;
+use crate::model::job::{AnswerDetails, WaitReason};
 use crate::model::{Claim, ClaimAnswer, HostView, NodeId};
 use crate::os::clock;
 use crate::scheduler::placement::RankedHost;
@@ -63,22 +63,17 @@ impl ReservationRequester {
             .as_ref()
             .map_or(Claim::JOB_SLOT, |request| request.clone().including_busy().matching_gpu_mask(host));
         let claim = self.waiter.build_claim(clock::now(), host.id, matching_slot_mask);
-        let resources = if SchedulingPolicy::grants_shares(host) {
-            self.job.resources
-        } else {
-            self.job.resources.with_whole_gpus()
-        };
 
         let mut poll_interval = POLL_INTERVAL_MIN;
         loop {
-            let (answer, details) = self.send_claim_for(daemon, host.id, claim, resources).unzip();
+            let (answer, details) = self.send_claim(daemon, host.id, claim).unzip();
             if let Some(details) = details {
                 self.waiter.record_answer_details(clock::now(), host.id, details);
             }
 
             match self.waiter.interpret_answer(clock::now(), host.id, answer) {
                 Some(ClaimOutcome::Granted(gpu_mask)) => {
-                    return Some(GrantedReservation { claim, gpu_mask, resources });
+                    return Some(GrantedReservation { claim, gpu_mask, resources: self.job.resources });
                 }
                 Some(ClaimOutcome::Blocked(_)) => return None,
                 None if daemon.error.is_some() => return None,
@@ -244,33 +239,20 @@ impl ReservationRequester {
         Err(self.refusal_error(daemon, table))
     }
 
-    /// Sends a claim that cannot be granted: a cancellation, or one that only keeps a position. It names no GPU share,
-    /// which not every host can read.
+    /// Sends `claim` through the local daemon. Returns `None` if there is no answer yet. An error is kept in `daemon`.
     pub(super) fn send_claim(
         &self,
         daemon: &mut DaemonConnection,
         host: NodeId,
         claim: Claim,
     ) -> Option<(ClaimAnswer, AnswerDetails)> {
-        self.send_claim_for(daemon, host, claim, self.job.resources.with_whole_gpus())
-    }
-
-    /// Sends `claim` through the local daemon. Returns `None` if there is no answer yet. An error is kept in `daemon`.
-    fn send_claim_for(
-        &self,
-        daemon: &mut DaemonConnection,
-        host: NodeId,
-        claim: Claim,
-        resources: Resources,
-    ) -> Option<(ClaimAnswer, AnswerDetails)> {
         if daemon.error.is_some() {
             return None;
         }
 
         // `track` records the claim, so that a signal handler can withdraw it.
-        let job = JobRequest { resources, ..self.job.clone() };
-        let send = || daemon.client.claim_for_job(host, claim, job.clone(), self.waiter.intent(host));
-        self.open_claims.track(host, claim, job.clone(), send).unwrap_or_else(|error| {
+        let send = || daemon.client.claim_for_job(host, claim, self.job.clone(), self.waiter.intent(host));
+        self.open_claims.track(host, claim, self.job.clone(), send).unwrap_or_else(|error| {
             daemon.error = Some(error);
             None
         })

@@ -5,7 +5,7 @@
 //! plus this count stays constant while the job starts.
 //!
 //! Users can report jobs that they never start, so the effect of one user's placements on other users is capped.
-//! docs/security.md lists the limits.
+//! docs/internals/threats.md lists the limits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -81,7 +81,6 @@ fn queue_request_encoding_is_stable() {
         (Request::Queue(QueueRequest::Enqueue(TOKEN, vec![job()])), format!("84 01 17 09 81 {JOB_HEX}")),
         (Request::Queue(QueueRequest::Dequeue(TOKEN, vec![ID])), "84 01 1818 09 81 01".to_owned()),
         (Request::Queue(QueueRequest::Turns(TOKEN)), "83 01 1819 09".to_owned()),
-        (Request::Queue(QueueRequest::ReservedGpus), "82 01 181d".to_owned()),
         (Request::Queue(QueueRequest::Wait(TOKEN, job(), status)), format!("87 01 181a 09 {JOB_HEX} 07 01 f5")),
         (
             Request::Queue(QueueRequest::Claim(host, CLAIM, job(), INTENT)),
@@ -107,7 +106,6 @@ fn queue_request_encoding_is_stable() {
 fn queue_reply_encoding_is_stable() {
     for (reply, body) in [
         (QueueReply::Turns(vec![ID]), "83 01 16 81 01"),
-        (QueueReply::ReservedGpus(5), "83 01 181b 05"),
         (QueueReply::Position(QueuePosition { has_turn: false, ahead: 3 }), "84 01 17 f4 03"),
         (QueueReply::Claimed(Some(ClaimAnswer::NotNow(4)), DETAILS), "86 01 1818 01 04 02 05"),
         (QueueReply::Claimed(Some(ClaimAnswer::Settling(4)), DETAILS), "86 01 1818 01 1a80000004 02 05"),

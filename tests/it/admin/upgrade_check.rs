@@ -18,7 +18,7 @@ fn mixed_versions_are_listed_newest_first() {
     let outcome = run_against(&daemon, "upgrade-check");
     assert_eq!(outcome.stdout, "VERSION  HOSTS\n2.10.0   1      a3\n2.9.0    3      b,a[1-2]\n");
     assert!(outcome.stderr.contains("3 of 4 hosts run an older version"), "{}", outcome.stderr);
-    assert!(outcome.stderr.contains("older than 3.1.0 together"), "{}", outcome.stderr);
+    assert!(outcome.stderr.contains("older than 4.0.0 together"), "{}", outcome.stderr);
     assert_eq!(outcome.code, Some(5));
     let report: Value = serde_json::from_str(&run_against(&daemon, "upgrade-check --json").stdout).unwrap();
     assert_eq!(report["versions"][0], json!({ "software": "2.10.0", "hosts": ["a3"] }));

@@ -175,7 +175,6 @@ impl RankProgress {
 
     fn handle_outcome(&mut self, rank: usize, outcome: JobOutcome, out: &mut Vec<Action>) {
         let is_mpi_command = self.kind == RankLayout::Mpi && rank == 0;
-        let is_stopped_helper = self.kind == RankLayout::Mpi && rank > 0 && self.has_started && self.stop.is_some();
 
         match outcome {
             // `mpirun` may exit with 0 although the signal has stopped its ranks.
@@ -189,8 +188,6 @@ impl RankProgress {
                 out.push(Action::DismissHelpers);
             }
             JobOutcome::Ended(JobEnd::Exited(0)) => {}
-            // 3.1.0 reports the ordinary stop in this way.
-            JobOutcome::Ended(JobEnd::Signalled(SIGTERM)) if is_stopped_helper => {}
             // These two outcomes would tell the user that nothing ran. After the start, other ranks may have run.
             JobOutcome::Interrupted | JobOutcome::StaleConnection if self.has_started => {
                 self.handle_failure(rank, JobOutcome::Disconnected, out);
@@ -215,7 +212,7 @@ impl RankProgress {
         out.extend((0..self.ranks.len()).map(|rank| Action::Stop(rank, signal)));
     }
 
-    /// A host of 3.1.0 reports no step, so nothing that it would not understand is sent before it has ended.
+    /// A step is confirmed once every host has reported it.
     fn record_stop_step(&mut self, rank: usize, step: StopStep, out: &mut Vec<Action>) {
         let previous = self.common_stop_step();
         self.ranks[rank].stop_step = Some(step);

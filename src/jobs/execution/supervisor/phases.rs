@@ -156,8 +156,7 @@ impl Supervisor {
 
     /// Takes the first step in stopping a running MPI job, and tells the caller.
     pub(super) fn begin_mpi_stop(&mut self, signal: Signal) {
-        let stops_in_steps = self.spec.mpi.as_ref().is_some_and(|layout| layout.stops_in_steps);
-        if !stops_in_steps || !matches!(self.phase, JobPhase::Running | JobPhase::Closing { .. }) {
+        if self.spec.mpi.is_none() || !matches!(self.phase, JobPhase::Running | JobPhase::Closing { .. }) {
             return;
         }
 

@@ -33,7 +33,7 @@ impl HostHistory {
             // A job that was stopped has not succeeded, even if its command answers TERM with 0.
             JobEnd::Exited(0) if self.termination != Termination::Unsignalled => JobEnd::Exited(STOPPED_EXIT_CODE),
             JobEnd::Exited(0) if self.has_lost_work_on_gpus => JobEnd::Exited(KILLED_EXIT_CODE),
-            // Callers take `TERM` for a helper's ordinary stop, because 3.1.0 reports it so. Here it had another cause.
+            // A helper that its own host has stopped reports 143, because a caller of 4.0.0 takes `TERM` for a dismissal.
             JobEnd::Signalled(SIGTERM) if self.runs_mpi_helper => JobEnd::Exited(STOPPED_EXIT_CODE),
             end => end,
         }
