@@ -15,8 +15,8 @@ const HOST: &str = "lonely";
 /// The installer must quote this path in the commands that it prints.
 const HOME: &str = "/mnt/ben's home";
 
-/// The README mentions these.
-const EXPECTED_WARNINGS: [&str; 2] = ["only 1 of 3 hosts", "could not check the zone"];
+/// The README mentions the first two. The last depends on the other tests, because this daemon reads the real load.
+const EXPECTED_WARNINGS: [&str; 3] = ["only 1 of 3 hosts", "could not check the zone", "no CPU is idle"];
 
 /// An ordinary account with an empty home directory.
 struct NewUser {
