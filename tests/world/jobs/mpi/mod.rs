@@ -14,7 +14,7 @@ pub fn run(mpirun: &str, script: &str) {
     if !skip::unless_installed(&[mpirun, &format!("{mpi4py}/installed")]) {
         let source = write_file_script("report.c", include_str!("report.c"))
             + &write_file_script("save.c", include_str!("save.c"))
-            + &write_example_script("jobs.md", "--mpi");
+            + &write_example_script("jobs.md", "mpirun ./pi");
         let functions =
             [include_str!("../detached.bash"), include_str!("scenarios.bash"), include_str!("traps.bash")].join("\n");
         run_on_network(&format!("{source}MPI4PY={mpi4py}\n{functions}\n{script}"));
