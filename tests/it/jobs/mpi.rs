@@ -156,6 +156,9 @@ fn interrupted_job_has_not_succeeded() {
 ///
 /// `./orterun` is a copy of the shell that stands in for `mpirun`, and `./orterun launcher` runs `launcher`. `sh rank N`
 /// creates `ready.N`, and takes N seconds to save its state after `TERM`.
+///
+/// A child that may outlive `./orterun` needs `setsid`, as MPI also moves its children out of the script's process group.
+/// gVisor would send `HUP` to the suspended script when an orphan of that group ends.
 #[track_caller]
 fn events_of_stopped_job(cluster: &Cluster, options: &str, script: &str, launcher: &str) -> String {
     let path = |name| cluster.directory.path().join(name);
@@ -188,7 +191,7 @@ fn ranks_stop_before_mpirun_and_the_script() {
 #[test]
 fn script_has_its_own_grace() {
     let cluster = Cluster::start(&[0]);
-    let launcher = "PMIX_RANK=0 sh rank 600 & until [ -e ready.600 ]; do sleep 0.1; done; echo ready; wait";
+    let launcher = "PMIX_RANK=0 setsid sh rank 600 & until [ -e ready.600 ]; do sleep 0.1; done; echo ready; wait";
     let script = "trap 'sleep 1; echo trap >>events; exit 0' TERM; ./orterun launcher";
     assert_eq!(events_of_stopped_job(&cluster, "", script, launcher), "trap\n");
 }
@@ -198,7 +201,7 @@ fn script_has_its_own_grace() {
 #[cfg(feature = "full-tests")]
 fn caller_waits_for_both_grace_periods() {
     let cluster = Cluster::start(&[0]);
-    let launcher = "PMIX_RANK=0 sh rank 600 & until [ -e ready.600 ]; do sleep 0.1; done; echo ready; wait";
+    let launcher = "PMIX_RANK=0 setsid sh rank 600 & until [ -e ready.600 ]; do sleep 0.1; done; echo ready; wait";
     let script = "trap 'sleep 13; echo trap >>events; exit 0' TERM; ./orterun launcher";
     assert_eq!(events_of_stopped_job(&cluster, "--grace 18s", script, launcher), "trap\n");
 }
@@ -228,7 +231,8 @@ fn mpirun_without_ranks_is_stopped_at_once() {
 #[test]
 fn hung_mpirun_does_not_take_the_grace() {
     let cluster = Cluster::start(&[0, 0]);
-    let launcher = "PMIX_RANK=0 sh rank 0 & until [ -e ready.0 ]; do sleep 0.1; done; echo ready; sleep 600; true";
+    let launcher = "PMIX_RANK=0 sh rank 0 & until [ -e ready.0 ]; do sleep 0.1; done; echo ready
+        setsid sleep 600; true";
     let script = "trap 'echo trap >>events; exit 0' TERM; ./orterun launcher";
     assert_eq!(events_of_stopped_job(&cluster, "-n 2 --grace 1h", script, launcher), "saved 0\ntrap\n");
 }
@@ -248,7 +252,7 @@ fn sleeping_mpirun_is_woken() {
 #[test]
 fn rank_that_starts_during_the_stop_is_signalled() {
     let cluster = Cluster::start(&[0, 0]);
-    let launcher = r#"remote "cd '$PWD'; PMIX_RANK=1 exec sh rank 0" &
+    let launcher = r#"setsid "$HYDRA_LAUNCHER_EXEC" "${PEERMON_HOSTS#*,}" "cd '$PWD'; PMIX_RANK=1 exec sh rank 0" &
         until [ -e ready.0 ]; do sleep 0.1; done; echo ready
         until [ -e events ]; do sleep 0.1; done; PMIX_RANK=0 sleep 600; echo "late rank $?" >>events"#;
     let events = events_of_stopped_job(&cluster, "-n 2 --grace 1h", "./orterun launcher", launcher);
